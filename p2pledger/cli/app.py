@@ -9,6 +9,7 @@ import typer
 from p2pledger import __version__
 from p2pledger.cli import (
     agreements,
+    auditing,
     bench,
     certificate,
     cluster,
@@ -99,6 +100,7 @@ app.command(short_help="List mirrors that do not agree with their registers.", r
     tasks.breaks
 )
 app.add_typer(venue.venue_app, name="venue", rich_help_panel=Heading.OVERSEE)
+app.add_typer(auditing.app, name="audit", rich_help_panel=Heading.OVERSEE)
 
 app.add_typer(inspect.block_app, name="block", rich_help_panel=Heading.PROVE)
 app.command(short_help="Check stored data offline, from the genesis on.", rich_help_panel=Heading.PROVE)(verify.verify)
