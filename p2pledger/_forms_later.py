@@ -52,7 +52,7 @@ LATER_FORMS: dict[int, tuple[int, tuple[Shape, ...]]] = {
     85: (4, (
         ("bytes", 32, 32),
         ("bytes", 16, 16),
-        ("number", 0, 1),
+        ("number", 0, 2),
         ("bytes", 16, 16),
         ("number", 0, 18446744073709551615),
         ("bytes", 16, 16),
@@ -106,5 +106,23 @@ LATER_FORMS: dict[int, tuple[int, tuple[Shape, ...]]] = {
         ("text", 1, 64),
         ("number", 0, 4294967295),
         ("text", 1, 44),
+    )),
+    94: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 16, 16),
+        ("number", 0, 18446744073709551615),
+        ("bytes", 1, 4096),
+        ("number", 1, 30),
+        ("number", 0, 2),
+        ("list", 0, 4, False, ("bytes", 32, 32)),
+        ("number", 0, 10000),
+    )),
+    95: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 16, 16),
+        ("number", 0, 18446744073709551615),
+        ("number", 0, 18446744073709551615),
+        ("text", 0, 64),
+        ("list", 0, 16, False, ("record", ("bytes", 16, 16), ("number", 0, 20000000000))),
     )),
 }

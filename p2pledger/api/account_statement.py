@@ -41,6 +41,7 @@ _CAUSES: Final = {
     "order": "order of authority",
     "creation": "issue",
     "destruction": "redemption",
+    "redemption": "redemption at maturity",
     "arrival": "arrival from another register",
     "departure": "departure to another register",
 }

@@ -82,9 +82,9 @@ class Moved(Event):
     has more of the asset than before, in all buckets; ``free`` the same of its free units.
 
     ``cause``: ``owner``, ``settlement``, ``return``, ``order`` (of authority), ``creation``, ``destruction``,
-    ``arrival`` or ``departure``. ``reference``: the instruction, offer, escrow, payment, contract or controller for
-    which the units were or are set aside, in hexadecimal. ``operation``: the name of the one that moved them; empty
-    where something fell due.
+    ``redemption`` (of a bond), ``arrival`` or ``departure``. ``reference``: the instruction, offer, escrow, payment,
+    contract or controller for which the units were or are set aside, in hexadecimal. ``operation``: the name of the one
+    that moved them; empty where something fell due.
     """
 
     asset: str

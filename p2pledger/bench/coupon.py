@@ -1,4 +1,4 @@
-"""A coupon for many holders: how long the blocks take in which they are written down and paid, and what else moves.
+"""A coupon and a redemption for many holders: how long their blocks take, and what else moves meanwhile.
 
 The ledger alone is measured, in processor time: each block is executed, with the root after it. Half of the units of
 every hundredth holder are pledged. While the holders are written down, transfers of the bond are executed by the rules
@@ -107,6 +107,20 @@ class _Ledger:
         assert row is not None, "the coupon is gone"
         return row
 
+    def call(self, holders: int, time_ms: int) -> None:
+        """Announces the redemption for the next day, and pays it in."""
+        day, amount = time_ms // DAY_MS, holders * _UNITS * 100
+        self._action = replace(
+            self._action,
+            salt=b"\1" * 16,
+            kind=ActionKind.REDEMPTION,
+            amount=10_000,
+            record_day=day,
+            payment_day=day + 1,
+        )
+        for each in (Issue(_CASH, self._action.by, amount), self._action, FundAction(self._action.id, _CASH, amount)):
+            self.block(time_ms, [self._signed(each, "csdc", "icbc")])
+
     def transfers(self, count: int) -> list[bytes]:
         """Of one bond, to and fro."""
         pairs = (("broker", "dealer"), ("dealer", "broker"))
@@ -145,7 +159,7 @@ class _Ledger:
 
 
 def measure(holders: int, transfers: int) -> Iterator[Phase]:
-    """Pays a coupon to that many holders. Each block between has that many transfers of the bond."""
+    """Pays a coupon to that many holders, and redeems them. Each block between has that many transfers of the bond."""
     ledger = _Ledger(holders)
     record_ms = ledger.action.record_ms
     writing, trading = [], []
@@ -164,6 +178,13 @@ def measure(holders: int, transfers: int) -> Iterator[Phase]:
     row = ledger.action
     assert row.paid == row.due == holders * _UNITS * 3 // 2, "not everybody got 15.00"
     yield _phase("holders paid", holders, paying)
+    ledger.call(holders, row.pay_ms)
+    redeeming = [ledger.block(ledger.action.pay_ms)[1]]
+    while ledger.action.paid_to:
+        redeeming.append(ledger.block(ledger.action.pay_ms)[1])
+    pledged = len(range(0, holders - 1, 100)) * _UNITS // 2
+    assert ledger.action.paid == (holders * _UNITS - pledged) * 100, "not all free units were redeemed"
+    yield _phase("holders redeemed", holders, redeeming)
 
 
 def _phase(what: str, items: int, seconds: Sequence[float]) -> Phase:

@@ -1,4 +1,4 @@
-"""p2pledger contract agree and list, and portfolio: contracts that two members have agreed upon on the ledger."""
+"""p2pledger contract agree, service, list and status, and portfolio: terms that the ledger executes."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import typer
 
 from p2pledger.cli.contract import AssumeOption, FileArgument, only_contract, print_flows, sheet_text, values_of
 from p2pledger.cli.drafting import DraftOption
+from p2pledger.cli.market import send_operation
 from p2pledger.cli.names import account_named_by
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, listing, say, table
@@ -24,10 +25,19 @@ if TYPE_CHECKING:
     from p2pledger.contracts.observed import Observed
     from p2pledger.contracts.running import Event
     from p2pledger.contracts.schedules import BusinessDays
+    from p2pledger.contracts.terms import Terms
     from p2pledger.primitives.forms_text import Names
     from p2pledger.primitives.statements import ContractLine, Contracts
 
-__all__ = ["agree", "listed", "portfolio", "status"]
+__all__ = ["agree", "listed", "portfolio", "service", "status"]
+
+PublishersOption = Annotated[
+    list[str] | None,
+    typer.Option("--publisher", metavar="NAME", help="Who tells prices and rates; repeat it for whoever is next."),
+]
+GreatestAgeOption = Annotated[
+    int, typer.Option("--greatest-age", min=0, max=10_000, help="Days for which a price or rate stays good.")
+]
 
 
 @command
@@ -35,13 +45,8 @@ def agree(
     file: FileArgument,
     by: Annotated[str, typer.Option("--by", metavar="NAME", help="The member from whose side the terms are written.")],
     other: Annotated[str, typer.Option("--with", metavar="NAME", help="The other side.")],
-    publishers: Annotated[
-        list[str] | None,
-        typer.Option("--publisher", metavar="NAME", help="Who tells prices and rates; repeat it for whoever is next."),
-    ] = None,
-    greatest_age: Annotated[
-        int, typer.Option("--greatest-age", min=0, max=10_000, help="Days for which a price or rate stays good.")
-    ] = 5,
+    publishers: PublishersOption = None,
+    greatest_age: GreatestAgeOption = 5,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     simulate: SimulateOption = False,
@@ -61,15 +66,9 @@ def agree(
     import os
 
     from p2pledger.cluster.remote import Remote
-    from p2pledger.contracts.checks import faults_of
-    from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.contracts import AgreeContract
 
-    remote, terms = Remote(directory), only_contract(file, "Agree on one at a time").terms
-    for fault in faults_of(terms):
-        if fault.is_fatal:
-            raise InvalidInput(f"{fault.term} {fault.what}", where=str(file), hint=fault.hint, code="bad_terms")
-        say(f"note: {fault.term} {fault.what}")
+    remote, terms = Remote(directory), _terms_in(file)
     if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
         say("initialExchangeDate is not after statusDate: the ledger takes the principal for paid")
     one, two, *believed = (remote.consortium.account(name) for name in (by, other, *(publishers or ())))
@@ -80,6 +79,59 @@ def agree(
         contract=identifier,
     )  # fmt: skip
     say(f"contract {identifier}, terms {terms.hash.hex()}")
+
+
+@command
+def service(
+    file: FileArgument,
+    asset: Annotated[str, typer.Option("--asset", help="The bond, such as CND100000017@CSDC.")],
+    by: Annotated[str, typer.Option("--by", metavar="NAME", help="Its issuer, whose money the ledger draws.")],
+    per: Annotated[str, typer.Option("--per", metavar="UNITS", help="For how many units the terms are written.")],
+    record_days: Annotated[
+        int, typer.Option("--record-days", min=1, max=30, help="Business days from a record day to its payment.")
+    ] = 1,
+    rounding: Annotated[str, typer.Option("--rounding", help="Of each coupon: down, half_up or half_even.")] = "down",
+    publishers: PublishersOption = None,
+    greatest_age: GreatestAgeOption = 5,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    simulate: SimulateOption = False,
+    timeout: TimeoutOption = 60.0,
+    max_fee: MaxFeeOption = None,
+    as_json: JsonOption = False,
+    draft: DraftOption = None,
+) -> None:
+    """Let the ledger pay all coupons of a bond to its holders, and redeem it, by the terms in a file.
+
+    The issuer and the bond's depository sign. `p2pledger actions ASSET` shows the next payment.
+
+    \b
+    Example: p2pledger contract service bond.json --asset CND100000017@CSDC --by CCDC --per 100
+    """
+    fields = {
+        "by": by,
+        "asset": asset,
+        "per": per,
+        "terms": _terms_in(file).encode().hex(),
+        "record_days": str(record_days),
+        "rounding": rounding,
+        "publishers": ",".join(publishers or ()),
+        "greatest_age": str(greatest_age),
+    }
+    send_operation("service-bond", fields, None, directory, node, simulate, timeout, max_fee, as_json, draft)
+
+
+def _terms_in(file: Path) -> Terms:
+    """Those of the one contract in a file. What contradicts in them is named before anybody signs."""
+    from p2pledger.contracts.checks import faults_of
+    from p2pledger.primitives.errors import InvalidInput
+
+    terms = only_contract(file, "Agree on one at a time").terms
+    for fault in faults_of(terms):
+        if fault.is_fatal:
+            raise InvalidInput(f"{fault.term} {fault.what}", where=str(file), hint=fault.hint, code="bad_terms")
+        say(f"note: {fault.term} {fault.what}")
+    return terms
 
 
 @command

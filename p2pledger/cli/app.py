@@ -76,6 +76,7 @@ app.add_typer(instructions.instruction_app, name="instruction", rich_help_panel=
 app.command(short_help="Show what waits for a party, and until when.", rich_help_panel=Heading.TRADE)(tasks.tasks)
 app.add_typer(market.app, name="market", rich_help_panel=Heading.TRADE)
 contract.app.command("agree")(agreements.agree)
+contract.app.command()(agreements.service)
 contract.app.command("list")(agreements.listed)
 contract.app.command()(agreements.status)
 app.add_typer(contract.app, name="contract", rich_help_panel=Heading.TRADE)

@@ -40,6 +40,7 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
     from p2pledger.contracts.terms import Terms
     from p2pledger.primitives.forms import operation_name
     from p2pledger.primitives.forms_text import operation_plain
+    from p2pledger.primitives.market.actions import ServiceBond
     from p2pledger.primitives.market.contracts import AgreeContract
 
     if as_json:
@@ -53,7 +54,7 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
         return
     print(draft.text())
     for one in draft.transaction.operations:
-        if isinstance(one, AgreeContract):  # Nobody reads its terms in hexadecimal.
+        if isinstance(one, AgreeContract | ServiceBond):  # Nobody reads its terms in hexadecimal.
             print(f"\n{sheet_text(Terms.decode(one.terms))}\n")
     left = f"sign {path} {draft.missing[0]}" if draft.missing else f"send {path}"
     say(f"next: p2pledger draft {left}")

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.forms_text import Names
     from p2pledger.primitives.keys import Keypair
 
-__all__ = ["app", "known_names", "object_of"]
+__all__ = ["app", "known_names", "object_of", "send_operation"]
 
 _FIELD: Final = "field_"
 """Beginning of the name of a parameter that is a field, so that none clashes with an option of every command."""
@@ -103,7 +103,7 @@ def _command_of(name: str, kind: type[Operation]) -> Any:
     def run(**given: Any) -> None:
         texts = {key.removeprefix(_FIELD): value for key, value in given.items() if key.startswith(_FIELD)}
         rest = {key: value for key, value in given.items() if not key.startswith(_FIELD)}
-        _send(name, {key: value for key, value in texts.items() if value is not None}, **rest)
+        send_operation(name, {key: value for key, value in texts.items() if value is not None}, **rest)
 
     parameters = []
     has_zone = name.replace("-", "_") == ZONED
@@ -146,7 +146,7 @@ def _command_of(name: str, kind: type[Operation]) -> Any:
     return typer.main.get_command(single)
 
 
-def _send(
+def send_operation(
     name: str,
     texts: Mapping[str, str],
     sign: Sequence[str] | None,

@@ -159,6 +159,8 @@ class AssetFlag(IntFlag):
     """a record day has ended, and not all of its holders are written down yet"""
     CLAIMS = 128
     """some trades of it may bring market claims. No guard asks for it: it leaves bulk settlement the others"""
+    MATURED = 256
+    """the record day of its redemption has ended: no units enter or leave its register"""
 
 
 _NAMED_HEAD: Final = b"\x95\x02"

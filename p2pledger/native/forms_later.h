@@ -78,7 +78,7 @@ static const struct field FORM_63[] = {
 static const struct field FORM_85[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_BYTES, 0, 16, 16},
-    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_NUMBER, 0, 0, 2},
     {FIELD_BYTES, 0, 16, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
     {FIELD_BYTES, 0, 16, 16},
@@ -151,6 +151,32 @@ static const struct field FORM_93[] = {
     {FIELD_TEXT, 0, 1, 44},
 };
 
+/* service_bond */
+static const struct field FORM_94[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 1, 4096},
+    {FIELD_NUMBER, 0, 1, 30},
+    {FIELD_NUMBER, 0, 0, 2},
+    {FIELD_LIST, 1, 0, 4},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 10000},
+};
+
+/* agree_margin */
+static const struct field FORM_95[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 64},
+    {FIELD_LIST, 3, 0, 16},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+};
+
 static const struct later_form LATER_FORMS[] = {
     [0] = {0, {NULL, 0}},
     [6] = {4, {GROWN_6, 5}},
@@ -168,6 +194,8 @@ static const struct later_form LATER_FORMS[] = {
     [91] = {4, {FORM_91, 2}},
     [92] = {4, {FORM_92, 1}},
     [93] = {4, {FORM_93, 4}},
+    [94] = {4, {FORM_94, 8}},
+    [95] = {4, {FORM_95, 6}},
 };
 
 #endif

@@ -14,6 +14,7 @@ import trio
 
 from p2pledger import Cluster, Ledger
 from p2pledger.contracts.terms import Terms
+from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.statements import ContractLine
 
 CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
@@ -130,3 +131,31 @@ async def test_contracts_run_from_signature_to_end() -> None:
         }
         bonds = {name: held[name].get(BOND, 0) - before[name].get(BOND, 0) for name in people}
         assert bonds == {**dict.fromkeys(people, 0), "broker-4": 500}
+
+
+@pytest.mark.slow
+async def test_a_bond_pays_its_holders_for_five_years_and_is_redeemed() -> None:
+    """The issuer signs once. No holder ever acts."""
+    async with Cluster(4, seed=7) as cluster:
+        ledger, bond = await cluster.ledger("broker-1"), "DE0005140008@CSDC"
+        (await ledger.do("define", asset=bond, kind="security", decimals=0, issuer="broker-1", name="Bond")).check()
+        for holder, units in (("broker-2", 7), ("broker-3", 3)):
+            (await ledger.do("issue", asset=bond, target=holder, amount=units)).check()
+        before = {name: await ledger.holdings(name) for name in ("broker-1", "broker-2", "broker-3")}
+        terms = Terms.read(loan(principal="100")).encode().hex()
+        (await ledger.do("service_bond", by="broker-1", asset=bond, per=1, terms=terms)).check()
+        with trio.fail_after(PATIENCE_S):
+            while (await ledger.holdings("broker-2")).get(bond) or len(paid := await paid_of(ledger, bond)) < 11:
+                lines = (await ledger.client.actions(asset_id(bond))).statement.lines
+                next_ms = min((line.pay_ms for line in lines if line.status != "paid"), default=0)
+                now_ms = datetime.now(UTC).timestamp() * 1_000 + cluster.ahead_ms
+                cluster.advance(timedelta(milliseconds=max(0, next_ms - now_ms)))
+                await trio.sleep(0.1)
+        assert sorted(paid) == [1_500] * 10 + [100_000]
+        gains = [(await ledger.holdings(name))[CASH] - held[CASH] for name, held in before.items()]
+        assert gains == [-1_150, 805, 345]
+
+
+async def paid_of(ledger: Ledger, asset: str) -> list[int]:
+    lines = (await ledger.client.actions(asset_id(asset))).statement.lines
+    return [line.paid for line in lines if line.status == "paid"]

@@ -14,7 +14,15 @@ from p2pledger.primitives.forms import Operation, within
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.rates import NO_RATE
 
-__all__ = ["ACTION_OPERATIONS", "ActionKind", "AnnounceAction", "FundAction", "Rounding", "WithdrawAction"]
+__all__ = [
+    "ACTION_OPERATIONS",
+    "ActionKind",
+    "AnnounceAction",
+    "FundAction",
+    "Rounding",
+    "ServiceBond",
+    "WithdrawAction",
+]
 
 
 class ActionKind(IntEnum):
@@ -24,6 +32,8 @@ class ActionKind(IntEnum):
     """on a bond"""
     DIVIDEND = 1
     """in money, on a share"""
+    REDEMPTION = 2
+    """of a bond, whose units cease to be"""
 
 
 class Rounding(IntEnum):
@@ -97,5 +107,30 @@ class FundAction(Operation):
     amount: Amount
 
 
-ACTION_OPERATIONS: Final = (AnnounceAction, WithdrawAction, FundAction)
-"""Codes 85 to 87."""
+@dataclass(frozen=True, slots=True)
+class ServiceBond(Operation):
+    """Lets the ledger announce and pay all coupons of a bond, and redeem it. Signed by the issuer and the asset's
+    depository.
+
+    The terms are those of a PAM, and say what a holder of ``per`` of the asset gets.
+    """
+
+    code: ClassVar[int] = 94
+    rules_version: ClassVar[int] = 4
+    by: Account
+    """The issuer, by the account from which the money is drawn."""
+    asset: AssetName
+    per: Amount
+    terms: Annotated[bytes, within(1, 4_096)]
+    """Their canonical bytes (docs/contracts.md)."""
+    record_days: Annotated[int, within(1, 30)] = 1
+    """So many business days before a payment is its record day."""
+    rounding: Rounding = Rounding.DOWN
+    publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
+    """Who is believed about rates: the next one where those before him are silent."""
+    greatest_age: Annotated[int, within(0, 10_000)] = 0
+    """For how many days a published value counts beyond its own."""
+
+
+ACTION_OPERATIONS: Final = (AnnounceAction, WithdrawAction, FundAction, ServiceBond)
+"""Codes 85 to 87, and 94."""

@@ -9,13 +9,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final
 
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Day, Reference, Salt
-from p2pledger.primitives.forms import Operation, within
+from p2pledger.primitives.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
+from p2pledger.primitives.forms import Formed, Operation, within
 from p2pledger.primitives.names import object_id
 
 __all__ = [
     "CONTRACT_OPERATIONS",
     "AgreeContract",
+    "AgreeMargin",
+    "Eligible",
     "EndContract",
     "ExerciseContract",
     "PublishValue",
@@ -108,6 +110,32 @@ class PublishValue(Operation):
     """A plain number such as ``0.018``, in its shortest form."""
 
 
+@dataclass(frozen=True, slots=True)
+class Eligible(Formed):
+    """An asset that counts as collateral, at its published price less a haircut."""
+
+    asset: AssetName
+    haircut: Rate
+
+
+@dataclass(frozen=True, slots=True)
+class AgreeMargin(Operation):
+    """Lets the ledger value a contract every business day, and keep it covered. Signed by both sides."""
+
+    code: ClassVar[int] = 95
+    rules_version: ClassVar[int] = 4
+    contract: Reference
+    money: AssetName
+    threshold: Amount = 0
+    """So much may stay without cover."""
+    minimum_transfer: Amount = 0
+    """Less than this is neither called nor given back."""
+    mark: Annotated[str, within(0, 64)] = ""
+    """The published value that says what the contract is worth to its side ``by``. Empty: what is lent."""
+    eligible: Annotated[tuple[Eligible, ...], within(0, 16)] = ()
+    """What counts as cover beside the money."""
+
+
 CONTRACT_OPERATIONS: Final = (
     AgreeContract,
     SecureContract,
@@ -115,5 +143,6 @@ CONTRACT_OPERATIONS: Final = (
     ExerciseContract,
     EndContract,
     PublishValue,
+    AgreeMargin,
 )
-"""Codes 88 to 93."""
+"""Codes 88 to 93, and 95."""

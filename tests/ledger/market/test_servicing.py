@@ -420,6 +420,18 @@ def test_a_hundred_thousand_holders_are_paid_within_a_bounded_share_of_each_bloc
         assert world.books.holding(CASH, holder).total == units * 155 // 10
     paid = sum(units * 155 // 10 for units in holders.values()) + 2 * 15_500
     assert (row_of(world, action).paid, world.free("issuer", CASH)) == (paid, 100_000 + paid_in - paid)
+
+    redemption = announced(
+        world, kind=ActionKind.REDEMPTION, per=1, amount=2, record_day=TODAY + 1, payment_day=TODAY + 2
+    )
+    fund(world, redemption, 2 * (sum(holders.values()) + 2_000))
+    before, world.now_ms = money_of(world), at(TODAY + 2)
+    while cost := world.outcome(()).due.cost:
+        assert cost < 1_024 + 128
+    assert gains(world, before) == {"alice": 2 * 350, "bob": 2_000}
+    assert (world.holding("alice", BOND).total, world.holding("issuer", CASH).locked) == (650, 2 * 650)
+    for holder, units in holders.items():
+        assert world.books.holding(CASH, holder).total == units * 155 // 10 + 2 * units
     assert check_conservation(world.version) == []
 
 

@@ -6,7 +6,9 @@ he had: that is what the guard does. From the first block after the record day u
 bears the flag RECORDED, and its movements leave the bulk path. After that nothing is different for it.
 
 All units of a holding count, whatever they are doing: locked, settling, in escrow, held by an order. What they earn
-goes to the free money of the account that holds them, as the table of buckets says (``holdings/buckets.py``).
+goes to the free money of the account that holds them, as the table of buckets says (``holdings/buckets.py``). The
+shares of customers in an omnibus account are written down in the same way, and what they earn becomes their share of
+that account's money.
 
 Some of it belongs to the other side of a trade, which then has a *market claim* (``dealings/market_claims.py``):
 
@@ -20,18 +22,24 @@ no concern. The core goes on settling those, and leaves the others to the rules 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
+from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
-from p2pledger.ledger.market.holdings.movement import Movement
-from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.ledger.tables import NOBODY, AssetFlag, Holding, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.forms import since
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.rates import BILLION, NO_RATE
 from p2pledger.primitives.reasons import Reason
 
@@ -41,18 +49,22 @@ __all__ = [
     "ActionStatus",
     "ClaimDays",
     "Entitled",
+    "MaturityGuard",
     "OpenAction",
     "RecordDay",
     "RecordGuard",
     "actions_of",
     "brings_claim",
     "end_record_days",
+    "holders_behind",
     "open_actions_of",
+    "part_for",
     "payment_for",
     "put_action",
     "require_action",
     "set_claim_days",
     "write_down",
+    "write_down_before",
 ]
 
 
@@ -94,7 +106,9 @@ class ActionRow(PartRow):
     paid: int = 0
     ended_ms: int = 0
     paid_to: bytes = b""
-    """The account up to which all holders are paid."""
+    """The account up to which all holders are paid. In an omnibus account both marks go on with the customer."""
+    is_drawn: Annotated[bool, since(4)] = False
+    """Whether the ledger takes what is missing from the issuer's free money."""
 
     @property
     def missing(self) -> int:
@@ -130,13 +144,19 @@ class OpenAction(PartRow):
 @dataclass(frozen=True, slots=True)
 class Entitled(PartRow):
     """Under a corporate action and an account: for how many units this is due the income, and what it has got of that.
-    At first these are the units that it held when the record day ended; market claims pass on both."""
+    At first these are the units that it held when the record day ended; market claims pass on both.
+
+    Under the first 16 bytes of a ``customer`` as well: his share of these units. ``for_customers`` is what all
+    customers of an account get of its money.
+    """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 5
 
     units: int = 0
     got: int = 0
+    customer: Annotated[bytes, since(4)] = b""
+    for_customers: Annotated[int, since(4)] = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,6 +212,31 @@ def payment_for(terms: AnnounceAction, units: int) -> int:
     return min(whole, U64_MAX)
 
 
+def part_for(terms: AnnounceAction, share: int) -> int:
+    """What a customer gets of the money of an omnibus account. It is rounded down, so that the money is enough."""
+    return payment_for(replace(terms, rounding=Rounding.DOWN), share)
+
+
+def holders_behind(books: Books, asset: bytes, mark: bytes) -> Iterator[tuple[bytes, bytes, int]]:
+    """(account, b"", units) of each holding, then (account, customer, share) of each share in it.
+
+    ``mark`` is account and customer of the last one that was seen; empty at first.
+    """
+    has_shares = not books.is_empty(Table.BENEFICIARIES)
+
+    def customers(account: bytes, after: bytes) -> Iterator[tuple[bytes, bytes, int]]:
+        for key, share in books.rows(Beneficiary, account + asset, beneficiary_key(account, asset, after)):
+            yield account, key[48:], share.amount
+
+    if mark:
+        yield from customers(mark[:32], mark[32:] or NOBODY)
+    for key, holding in books.rows(Holding, asset, asset + mark[:32] if mark else None):
+        account = key[16:]
+        yield account, b"", holding.total
+        if has_shares and allocated(books, account, asset):
+            yield from customers(account, NOBODY)
+
+
 def end_record_days(books: Books, place: BlockContext) -> None:
     """What comes first in a block: from here on the holders of these assets are known, whatever moves then.
 
@@ -203,6 +248,12 @@ def end_record_days(books: Books, place: BlockContext) -> None:
         identifier = key[9:41]
         row = require_action(books, identifier)
         books.put(RecordDay, key, None)
+        if row.terms.kind is ActionKind.REDEMPTION:
+            due = payment_for(row.terms, circulating(books, row.terms.asset))
+            put_action(books, identifier, replace(row, status=ActionStatus.RECORDED, due=due))
+            set_asset_flag(books, row.terms.asset, AssetFlag.MATURED, True)
+            schedule(books, row.pay_ms, DueKind.PAY_HOLDERS, identifier)
+            continue
         put_action(books, identifier, replace(row, status=ActionStatus.RECORDING))
         set_asset_flag(books, row.terms.asset, AssetFlag.RECORDED, True)
         set_claim_days(books, row.terms.asset)
@@ -214,6 +265,8 @@ def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> b
     Before the record day has ended that is the buyer, since he will hold the units then; after it the seller.
     """
     terms, is_over = row.terms, row.status is not ActionStatus.ANNOUNCED
+    if terms.kind is ActionKind.REDEMPTION:  # The units themselves carry the claim.
+        return False
     if terms.kind is ActionKind.INTEREST:
         return is_over and due_day <= terms.record_day
     is_without = made_day >= terms.first_ex_day
@@ -226,6 +279,8 @@ def set_claim_days(books: Books, asset: bytes) -> None:
     identifiers = open_actions_of(books, asset)
     for row in [require_action(books, identifier) for identifier in identifiers]:
         terms, is_over = row.terms, row.status is not ActionStatus.ANNOUNCED
+        if terms.kind is ActionKind.REDEMPTION:
+            continue
         if terms.kind is ActionKind.INTEREST:
             if is_over:
                 days = replace(days, due_before=max(days.due_before, terms.record_day + 1))
@@ -237,13 +292,36 @@ def set_claim_days(books: Books, asset: bytes) -> None:
     set_asset_flag(books, asset, AssetFlag.CLAIMS, bool(identifiers))
 
 
-def write_down(books: Books, identifier: bytes, row: ActionRow, account: bytes, units: int) -> ActionRow:
-    """Writes what an account held, unless that was done; the corporate action as it is then, for the caller to put."""
-    key = Entitled.key(identifier, account)
-    if account <= row.recorded_to or books.row(Entitled, key) is not None:
+def write_down(
+    books: Books, identifier: bytes, row: ActionRow, account: bytes, units: int, customer: bytes = b""
+) -> ActionRow:
+    """Writes what an account held, or a customer in it, unless that was done; the corporate action as it is then, for
+    the caller to put."""
+    key = Entitled.key(identifier, account, customer[:16])
+    if account + customer <= row.recorded_to or books.row(Entitled, key) is not None:
         return row
-    books.put(Entitled, key, Entitled(units))
-    return replace(row, holders=row.holders + 1, due=min(row.due + payment_for(row.terms, units), U64_MAX))
+    if not customer:
+        books.put(Entitled, key, Entitled(units))
+        return replace(row, holders=row.holders + 1, due=min(row.due + payment_for(row.terms, units), U64_MAX))
+    row = write_down(books, identifier, row, account, books.holding(row.terms.asset, account).total)
+    whole = books.row(Entitled, Entitled.key(identifier, account))
+    assert whole is not None, "an account was passed, and its customers were not"
+    for_customers = min(whole.for_customers + part_for(row.terms, units), U64_MAX)
+    books.put(Entitled, Entitled.key(identifier, account), replace(whole, for_customers=for_customers))
+    books.put(Entitled, key, Entitled(units, customer=customer))
+    return replace(row, holders=row.holders + 1)
+
+
+def write_down_before(books: Books, asset: bytes, account: bytes, units: int, customer: bytes = b"") -> None:
+    """Writes what somebody had before a change, for each action of the asset whose holders are being written down."""
+    if not require_asset(books, asset).flags & AssetFlag.RECORDED.value:
+        return
+    for identifier in open_actions_of(books, asset):
+        before = require_action(books, identifier)
+        if before.status is ActionStatus.RECORDING:
+            row = write_down(books, identifier, before, account, units, customer)
+            if row is not before:
+                put_action(books, identifier, row)
 
 
 class RecordGuard:
@@ -266,15 +344,27 @@ class RecordGuard:
         asset, source, target = movement.asset, movement.source, movement.target
         if source == target:
             return
-        for identifier in open_actions_of(books, asset):
-            row = before = require_action(books, identifier)
-            if row.status is not ActionStatus.RECORDING:
-                continue
-            if source is not None:
-                held = books.holding(asset, source).total + movement.amount
-                row = write_down(books, identifier, row, source, held)
-            if target is not None:
-                held = books.holding(asset, target).total - movement.amount
-                row = write_down(books, identifier, row, target, held)
-            if row is not before:
-                put_action(books, identifier, row)
+        if source is not None:
+            write_down_before(books, asset, source, books.holding(asset, source).total + movement.amount)
+        if target is not None:
+            write_down_before(books, asset, target, books.holding(asset, target).total - movement.amount)
+
+
+class MaturityGuard:
+    """Keeps the units of a bond in the register in which their redemption is paid in, and lets no others in.
+
+    asks        when units of a matured bond are issued, or cross between registers
+    refuses     inactive
+    """
+
+    asset_flags = int(AssetFlag.MATURED)
+    account_flags = 0
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        if movement.source is None or movement.cause is Cause.DEPARTURE:
+            raise Refused(Reason.INACTIVE, f"{asset_text(movement.asset)} has matured")
+
+    entering = leaving
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass

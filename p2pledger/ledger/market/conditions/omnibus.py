@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders, instruments, orders, permissions
+from p2pledger.ledger.market.conditions.corporate_actions import write_down_before
 from p2pledger.ledger.market.conditions.custody import (
     Beneficiary,
     allocated,
@@ -34,7 +35,7 @@ from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason
 
-__all__ = ["HOUSE_RULE", "RULES", "OmnibusGuard", "in_proportion"]
+__all__ = ["HOUSE_RULE", "RULES", "OmnibusGuard", "credit_customer", "in_proportion", "reallocate", "require_unordered"]
 
 HOUSE_RULE: Final = "an omnibus account disposes of the house's part"
 """Name of the rule, as refusals carry it."""
@@ -46,8 +47,26 @@ def _set_share(books: Books, account: bytes, asset: bytes, party: bytes, amount:
 
 def _change_share(books: Books, account: bytes, asset: bytes, party: bytes, by: int) -> None:
     """Changes the share of a party, and the sum of all."""
+    write_down_before(books, asset, account, allocated(books, account, asset, party), party)
     for who in (party, NOBODY):
         _set_share(books, account, asset, who, allocated(books, account, asset, who) + by)
+
+
+def reallocate(books: Books, account: bytes, asset: bytes, source: bytes, target: bytes, amount: int) -> None:
+    """Moves a share between beneficiaries, of whom b"" is the house, and counts holders. It asks nobody."""
+    house, counted = holder_of(books, account), holders.is_counted(books, asset)
+    for party, by in ((source, -amount), (target, amount)):
+        if counted:
+            holders.change(books, asset, party or house, by)
+        if party:
+            _change_share(books, account, asset, party, by)
+
+
+def credit_customer(books: Books, account: bytes, money: bytes, customer: bytes, amount: int) -> None:
+    """Money that has just come in for a customer becomes his share, as far as no order has caught it."""
+    amount = min(amount, books.holding(money, account).free - allocated(books, account, money))
+    if amount > 0 and is_omnibus(books, account):
+        reallocate(books, account, money, b"", customer, amount)
 
 
 def in_proportion(shares: Mapping[bytes, int], loss: int) -> dict[bytes, int]:
@@ -92,17 +111,13 @@ class OmnibusGuard:
         short = allocated(books, source, asset) - books.holding(asset, source).free
         if short <= 0:
             return
-        house, counted = holder_of(books, source), holders.is_counted(books, asset)
         for party, loss in in_proportion(dict(beneficiaries_of(books, source, asset)), short).items():
             if loss:
-                _change_share(books, source, asset, party, -loss)
-                if counted:
-                    # What leaves is counted as the house's, by the guard of holders: it has it from the beneficiary.
-                    holders.change(books, asset, party, -loss)
-                    holders.change(books, asset, house, loss)
+                # What leaves is counted as the house's, by the guard of holders: it has it from the beneficiary.
+                reallocate(books, source, asset, party, b"", loss)
 
 
-def _require_unordered(
+def require_unordered(
     books: Books, place: BlockContext, account: bytes, asset: bytes, source: bytes, amount: int
 ) -> None:
     """``order_stops`` where an order reaches the source, or holds so much in the account that the rest is too small."""
@@ -157,15 +172,10 @@ class AllocateRule:
             present = books.holding(asset, account).free - allocated(books, account, asset)
         if present < amount:
             raise Refused(Reason.INSUFFICIENT_ALLOCATION, rule="share" if source else HOUSE_RULE)
-        _require_unordered(books, place, account, asset, source, amount)
+        require_unordered(books, place, account, asset, source, amount)
         if holders.is_counted(books, asset):
             holders.judge(books, place, asset, target or house, amount, source or house)
-            holders.change(books, asset, source or house, -amount)
-            holders.change(books, asset, target or house, amount)
-        if source:
-            _change_share(books, account, asset, source, -amount)
-        if target:
-            _change_share(books, account, asset, target, amount)
+        reallocate(books, account, asset, source, target, amount)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({Allocate: AllocateRule()})

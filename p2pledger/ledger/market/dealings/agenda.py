@@ -23,8 +23,10 @@ from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import end_record_days
 from p2pledger.ledger.market.dealings.agreement import expire_instruction
+from p2pledger.ledger.market.dealings.bonds import service_bond
 from p2pledger.ledger.market.dealings.contracts import execute_contract
 from p2pledger.ledger.market.dealings.escrow import expire_escrow
+from p2pledger.ledger.market.dealings.margin import call_margin
 from p2pledger.ledger.market.dealings.market_claims import pay_claims
 from p2pledger.ledger.market.dealings.offers import expire_offer
 from p2pledger.ledger.market.dealings.order_rules import expire_order
@@ -58,6 +60,8 @@ HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
         DueKind.PAY_HOLDERS: pay_holders,
         DueKind.CONTRACT: execute_contract,
         DueKind.PAY_CLAIMS: pay_claims,
+        DueKind.BOND: service_bond,
+        DueKind.MARGIN: call_margin,
     }
 )
 """Who does what. Each domain adds its own."""

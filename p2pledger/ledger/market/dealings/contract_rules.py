@@ -3,38 +3,38 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any, Final
 
-from p2pledger.contracts.decimals import ONE, number_of, number_text
+from p2pledger.contracts.decimals import number_of, number_text
 from p2pledger.contracts.moments import DAY
-from p2pledger.contracts.observed import Observed
 from p2pledger.contracts.running import Contract, State
-from p2pledger.contracts.terms import KINDS, Terms
-from p2pledger.contracts.types import contract_of
+from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders, permissions
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.published import PublishedValue, published_key
+from p2pledger.ledger.market.dealings.contract_terms import (
+    calendar_of,
+    judging_terms,
+    require_few_events,
+    require_runs,
+    running,
+)
 from p2pledger.ledger.market.dealings.contracts import (
-    FAULTS,
     ContractRow,
     ContractStatus,
     Pledged,
     begin,
-    calendar_of,
     end,
     pledges_of,
     require_contract,
-    running,
     wake,
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount
 from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.buckets import Bucket
@@ -46,7 +46,6 @@ from p2pledger.primitives.market.contracts import (
     ReleaseCollateral,
     SecureContract,
 )
-from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["RULES"]
@@ -55,7 +54,6 @@ _TYPES: Final = frozenset(
     {"PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "FXOUT", "OPTNS", "FUTUR", "SWPPV", "SWAPS", "CAPFL"}
 )
 """What two parties can owe each other. Cover for other contracts is pledged; cash and shares are held."""
-_MOST_EVENTS: Final = 1_000
 _MOST_PLEDGES: Final = 16
 """Of both sides together: all of them move when a contract ends."""
 
@@ -95,74 +93,26 @@ class AgreeContractRule:
             require_account(books, account)
         if books.row(ContractRow, ContractRow.key(operation.id)) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
-        try:
+        with judging_terms():
             terms = Terms.decode(operation.terms)
             if terms.contractType not in _TYPES:
                 raise _refused(f"the ledger executes no {terms.contractType}")
-            _require_few_events(terms)
+            require_few_events(terms)
             contract = running(books, operation)
             _require_sound(books, operation, contract, place)
-        except Refused:
-            raise
-        except FAULTS as error:
-            raise _refused(error.what if isinstance(error, InvalidInput) else "terms that fit nothing") from None
         begin(books, operation, contract, place)
-
-
-def _require_few_events(terms: Terms) -> None:
-    """Before any of them is reckoned, for whoever wrote the terms has not paid for that."""
-    values = {name: value for name, value in terms.given.items() if name in KINDS}
-    listed = {name: value if KINDS[name].is_list else (value,) for name, value in values.items()}
-    moments = [moment for name, items in listed.items() if KINDS[name].name == "moment" for moment in items]
-    cycles = [cycle for name, items in listed.items() if KINDS[name].name == "cycle" for cycle in items]
-    if cycles and terms.maturityDate is None:
-        raise _refused("maturityDate is missing")
-    for cycle in cycles:
-        count = (max(moments) - min(moments)) // (DAY * (cycle.days or 28 * cycle.months))
-        if count > _MOST_EVENTS:
-            raise _refused(f"{count:,} events are more than {_MOST_EVENTS:,}")
-    for each in terms.contractStructure:
-        if each.terms is not None:
-            _require_few_events(each.terms)
-
-
-@dataclass(frozen=True, slots=True)
-class _Tried(Observed):
-    """Says 2 % of everything, and remembers what it was asked for."""
-
-    asked: list[str] = field(default_factory=list)
-
-    def value(self, code: str, moment: int, term: str) -> int:
-        self.asked.append(code)
-        return ONE // 50
 
 
 def _require_sound(books: Books, operation: AgreeContract, contract: Contract, place: BlockContext) -> None:
     terms = contract.terms
     if terms.gracePeriod is None:
         raise _refused("gracePeriod is missing: how long may a payer be short?")
-    if len(contract.agenda) > _MOST_EVENTS:
-        raise _refused(f"{len(contract.agenda):,} events are more than {_MOST_EVENTS:,}")
     first = contract.due_after(contract.beginning())
     if first is None:
         raise _refused("nothing is due")
     if first // DAY < calendar_of(books, terms).day_of(place.time_ms):
         raise _refused("statusDate: something was due before today")
-    _require_runs(books, operation, contract)
-
-
-def _require_runs(books: Books, operation: AgreeContract, contract: Contract) -> None:
-    """Lets it run to its end, as if prices were known."""
-    told = _Tried()
-    calendar = calendar_of(books, contract.terms)
-    tried = contract_of(contract.terms, told, is_open=calendar.is_business_day)
-    # Receipts are alike at all nodes: sets have an order of their own at each, and so has what Python deems a letter.
-    for currency in sorted({event.currency for event in tried.project()}):
-        if not currency.isascii():
-            raise _refused("a currency is no asset such as CNY@ICBC")
-        require_asset(books, asset_id(currency))
-    if told.asked and not operation.publishers:
-        raise _refused(f"it names no publisher of {told.asked[0]}")
+    require_runs(books, operation, contract)
 
 
 class SecureContractRule:

@@ -17,7 +17,8 @@ paid or nothing is. Who is short has as much time as the terms give him:
     then                                   he defaults
 
 What he has pledged goes to the other side up to what he owes: what he is late with and, of a loan, all that he has not
-paid back. If money does not cover that, securities go whole, for nobody here says what they are worth.
+paid back. If money does not cover that, securities go whole, for nobody here says what they are worth. A margin
+agreement (``margin.py``) does: under it he loses only as many as cover what the contract is worth.
 """
 
 from __future__ import annotations
@@ -28,58 +29,58 @@ from enum import IntEnum
 from typing import ClassVar, Final
 
 from p2pledger.contracts.decimals import ONE, times
-from p2pledger.contracts.moments import DAY, MONTHS, Cycle, day_of, later
-from p2pledger.contracts.observed import Unplanned
+from p2pledger.contracts.moments import DAY, day_of
 from p2pledger.contracts.running import Contract, State
 from p2pledger.contracts.terms import Terms
-from p2pledger.contracts.types import contract_of
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
-from p2pledger.ledger.market.conditions.published import Published
+from p2pledger.ledger.market.conditions.valuation import Valuation
+from p2pledger.ledger.market.dealings.contract_terms import (
+    FAULTS,
+    LOANS,
+    RETRY_MS,
+    calendar_of,
+    cost_of,
+    end_of,
+    next_ms,
+    running,
+    unit_of,
+)
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.forms import Formed
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.contracts import AgreeContract
+from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 
 __all__ = [
-    "FAULTS",
+    "SHORT",
     "ContractOf",
     "ContractRow",
     "ContractStatus",
+    "MarginRow",
     "Owed",
     "Pledged",
     "begin",
-    "calendar_of",
+    "close_out",
     "end",
     "execute_contract",
+    "exposure_of",
     "pledges_of",
     "require_contract",
-    "running",
     "wake",
 ]
 
-FAULTS: Final = (InvalidInput, PeerFault, ArithmeticError, LookupError, TypeError, ValueError)
-"""What may come of terms that somebody wrote. No node stops for it: the terms are refused, or the contract ends."""
-_RETRY_MS: Final = 3_600_000
-"""Between two tries to pay, or to learn a price."""
-_LOANS: Final = frozenset({"PAM", "LAM", "NAM", "ANN", "LAX", "CLM"})
-_SHORT: Final = frozenset({Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS})
+SHORT: Final = frozenset({Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS})
 """What a payer has to answer for."""
 _YEAR_DAYS: Final = 365
-_COST: Final = 8
-"""Of a look at a contract, in settled legs: its terms are reckoned anew each time."""
-_EVENTS_OF_COST: Final = 16
-"""So many things on its agenda cost as much as another leg."""
 
 
 class ContractStatus(IntEnum):
@@ -153,6 +154,24 @@ class Pledged(PartRow):
     kind: ClassVar[int] = 3
 
 
+@dataclass(frozen=True, slots=True)
+class MarginRow(PartRow):
+    """Under a contract that runs: its margin agreement, and when it is valued next.
+
+    ``call`` is what a side has failed to pledge, if one has; it defaults on ``default_day``. ``untold`` names the value
+    that the last valuation lacked.
+    """
+
+    table: ClassVar[Table] = Table.CONTRACTS
+    kind: ClassVar[int] = 5
+
+    terms: AgreeMargin
+    next_ms: int = 0
+    call: tuple[Owed, ...] = ()
+    default_day: int = 0
+    untold: str = ""
+
+
 def require_contract(books: Books, identifier: bytes) -> ContractRow:
     """One that has not ended; ``unknown_contract``, ``contract_ended``."""
     row = books.row(ContractRow, ContractRow.key(identifier))
@@ -168,25 +187,6 @@ def pledges_of(books: Books, identifier: bytes) -> Iterator[tuple[bytes, bytes, 
     for key, _ in books.rows(Pledged, Pledged.prefix(identifier)):
         account, asset = key[33:65], key[65:81]
         yield account, asset, amount_in(books, asset, account, Spot(Bucket.PLEDGED, identifier))
-
-
-def calendar_of(books: Books, terms: Terms) -> CalendarRow:
-    """The one that the terms name. Those that everybody knows run on UTC."""
-    return NO_CALENDAR if terms.calendar in ("NC", "MF") else require_calendar(books, terms.calendar)
-
-
-def running(books: Books, agreed: AgreeContract, exercised: int = 0, last: int = 0) -> Contract:
-    """The contract as the ledger reckons it. InvalidInput where it cannot; ``unknown_calendar``.
-
-    ``last`` is the moment up to which it has come. That day was a business day, whatever the calendar says since.
-    """
-    terms = Terms.decode(agreed.terms)
-    calendar = calendar_of(books, terms)
-    events = (Unplanned(exercised, "XD"),) if exercised else ()
-    told = Published(events=events, books=books, publishers=agreed.publishers, greatest_age=agreed.greatest_age)
-    if calendar is NO_CALENDAR:
-        return contract_of(terms, told)
-    return contract_of(terms, told, is_open=lambda day: day == last // DAY or calendar.is_business_day(day))
 
 
 def _put(books: Books, identifier: bytes, row: ContractRow) -> None:
@@ -221,25 +221,15 @@ def _wait(books: Books, place: BlockContext, identifier: bytes, row: ContractRow
         wake(books, identifier, row, max(time_ms, place.time_ms))
 
 
-def next_ms(books: Books, contract: Contract, state: State) -> int | None:
-    """When the ledger does what comes next: on a mere day when its calendar settles, and never on a closed one."""
-    moment = contract.due_after(state)
-    if moment is None:
-        return None
-    calendar = calendar_of(books, contract.terms)
-    day, second = divmod(moment, DAY)
-    day, _ = calendar.moved_on(day)
-    if second in (0, DAY - 1):
-        return calendar.settlement_ms(day)
-    return calendar.time_ms(day, second // 60) + second % 60 * 1_000
-
-
 def end(
     books: Books, place: BlockContext, identifier: bytes, row: ContractRow, status: ContractStatus, operation: int
 ) -> None:
     """Nothing more happens; what is pledged still is its owners' again."""
     if row.next_ms:
         unschedule(books, row.next_ms, DueKind.CONTRACT, identifier)
+    if (margin := books.row(MarginRow, MarginRow.key(identifier))) is not None:
+        unschedule(books, margin.next_ms, DueKind.MARGIN, identifier)
+        books.put(MarginRow, MarginRow.key(identifier), None)
     # The contract has ended before its units are free, for an order may take them then.
     _put(books, identifier, replace(row, status=status, next_ms=0, ended_ms=place.time_ms))
     spot = Spot(Bucket.PLEDGED, identifier)
@@ -257,11 +247,10 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
     row = books.row(ContractRow, ContractRow.key(reference))
     if row is None or row.ended_ms:
         return 1
-    mark, cost = books.mark(), _COST
+    mark, contract = books.mark(), None
     try:
         state = State.decode(row.state)
         contract = running(books, row.terms, row.exercised, state.time)
-        cost += len(contract.agenda) // _EVENTS_OF_COST
         time_ms = next_ms(books, contract, state)
         if not row.owed and (time_ms is None or time_ms > place.time_ms):  # The calendar has changed since.
             _wait(books, place, reference, row, contract)
@@ -273,23 +262,28 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
     except FAULTS as error:
         books.back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":
-            wake(books, reference, replace(row, status=ContractStatus.UNTOLD), place.time_ms + _RETRY_MS)
+            wake(books, reference, replace(row, status=ContractStatus.UNTOLD), place.time_ms + RETRY_MS)
         else:  # It was tried to its end when it was agreed, but not with these prices and this calendar.
             end(books, place, reference, row, ContractStatus.DISSOLVED, 0)
-    return cost
+    return cost_of(contract)
 
 
 def _settle(books: Books, place: BlockContext, reference: bytes, row: ContractRow, contract: Contract) -> None:
     """Pays what is owed, or says what becomes of who is short."""
     patience = _patience(contract.terms, row.owed_at, calendar_of(books, contract.terms).day_of(place.time_ms))
     owed = tuple([replace(each, amount=patience.with_penalty(each.amount)) for each in row.owed])
-    short, is_forbidden = _pay(books, place, reference, row, owed, with_pledged=patience.is_grace_over)
+    margin = books.row(MarginRow, MarginRow.key(reference))
+    # Margin was taken for the last payment, so nobody has to have that twice.
+    is_prepaid = margin is not None and contract.due_after(State.decode(row.state)) is None
+    short, is_forbidden = _pay(books, place, reference, row, owed, with_pledged=patience.is_grace_over or is_prepaid)
     if not short and not is_forbidden:
         _wait(books, place, reference, row, contract)
     elif is_forbidden or not patience.is_over:
-        wake(books, reference, replace(row, status=ContractStatus.LATE), place.time_ms + _RETRY_MS)
+        wake(books, reference, replace(row, status=ContractStatus.LATE), place.time_ms + RETRY_MS)
     elif len(short) > 1:
         end(books, place, reference, row, ContractStatus.DISSOLVED, 0)
+    elif margin is not None:
+        close_out(books, place, replace(row, owed=owed), margin.terms, contract, *short)
     else:
         _default(books, place, reference, row, contract, owed, *short)
 
@@ -301,22 +295,16 @@ def _reckoned(books: Books, row: ContractRow, contract: Contract, state: State, 
     for event in events:
         if event.payoff:
             asset = asset_id(event.currency)
-            exact[asset] = exact.get(asset, _unit(books, asset) // 2) + event.payoff
+            exact[asset] = exact.get(asset, unit_of(books, asset) // 2) + event.payoff
     owed, rests = [], []
     for asset, payoff in sorted(exact.items()):
-        amount, rest = divmod(payoff, _unit(books, asset))
+        amount, rest = divmod(payoff, unit_of(books, asset))
         if amount:
             payer = row.terms.other if amount > 0 else row.terms.by
             owed.append(Owed(asset, payer, min(abs(amount), U64_MAX)))
         rests.append(Rest(asset, rest))
     owed_at = max(state.time, calendar_of(books, contract.terms).day_of(asked_ms) * DAY)
     return replace(row, state=state.encode(), owed=tuple(owed), owed_at=owed_at, rests=tuple(rests))
-
-
-def _unit(books: Books, asset: bytes) -> int:
-    """The smallest unit of an asset, as contracts count."""
-    decimals: int = require_asset(books, asset).decimals
-    return ONE // int(10**decimals)
 
 
 @dataclass(frozen=True, slots=True)
@@ -333,19 +321,11 @@ class _Patience:
 
 
 def _patience(terms: Terms, owed_at: int, today: int) -> _Patience:
-    grace = _end_of(owed_at, terms.gracePeriod)
-    last = _end_of(grace, terms.delinquencyPeriod)
+    grace = end_of(owed_at, terms.gracePeriod)
+    last = end_of(grace, terms.delinquencyPeriod)
     days_late = max(0, today - day_of(grace))
     penalty = max(0, terms.delinquencyRate) * days_late // _YEAR_DAYS
     return _Patience(today >= day_of(grace), today >= day_of(last), penalty)
-
-
-def _end_of(moment: int, period: Cycle | None) -> int:
-    """Of a period that begins at a moment. One that leads beyond all calendars ends with them."""
-    try:
-        return later(moment, period) if period else moment
-    except InvalidInput:
-        return MONTHS[-1] * DAY
 
 
 def _pay(
@@ -373,7 +353,7 @@ def _pay(
                 cause = Cause.OWNER
                 move(books, place, Movement(each.asset, each.payer, FREE_SPOT, payee, FREE_SPOT, amount, cause, 0))
         except Refused as refusal:
-            if refusal.reason in _SHORT:
+            if refusal.reason in SHORT:
                 short.add(each.payer)
             else:
                 is_forbidden = True
@@ -391,15 +371,15 @@ def _hand_over(
         move(books, place, Movement(asset, payer, spot, payee, FREE_SPOT, amount, Cause.SETTLEMENT, 0))
 
 
-def _lent(books: Books, row: ContractRow, contract: Contract) -> tuple[bytes, int]:
+def _lent(books: Books, row: ContractRow, contract: Contract, moment: int) -> tuple[bytes, int]:
     """What is lent, with its interest, in the money in which it is paid."""
     state, terms = State.decode(row.state), contract.terms
     lent, paid_in = max(0, state.notional + state.accrued), terms.settlementCurrency or terms.currency
     if paid_in != terms.currency:
-        rate = contract.observed.value(f"{terms.currency}/{paid_in}", row.owed_at, "settlementCurrency")
+        rate = contract.observed.value(f"{terms.currency}/{paid_in}", moment, "settlementCurrency")
         lent = times(lent, rate)
     money = asset_id(paid_in)
-    return money, lent // _unit(books, money)
+    return money, lent // unit_of(books, money)
 
 
 def _default(
@@ -414,8 +394,8 @@ def _default(
     """Collateral goes to the other side up to what he owes; in money first, then whatever there is."""
     claims = {each.asset: each.amount for each in owed if each.payer == payer}
     borrower = row.terms.other if contract.sign > 0 else row.terms.by
-    if contract.terms.contractType in _LOANS:
-        money, lent = _lent(books, row, contract)
+    if contract.terms.contractType in LOANS:
+        money, lent = _lent(books, row, contract, row.owed_at)
         if payer == borrower:
             claims[money] = claims.get(money, 0) + lent
         elif lent:  # Nobody pays it back any more, so it is not for him to pay as well.
@@ -426,4 +406,35 @@ def _default(
         taken |= {asset: amount for asset, amount in pledged.items() if asset not in claims}
     for asset, amount in taken.items():
         _hand_over(books, place, identifier, row, asset, payer, amount)
+    end(books, place, identifier, row, ContractStatus.DEFAULTED, 0)
+
+
+def exposure_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: Contract, day: int) -> int:
+    """What a contract is worth to its side ``by``, in smallest units of the margin's money.
+
+    A mark includes payments that are late. Without one it is what is lent, with them: so a loan that was never paid out
+    is worth nothing.
+    """
+    if margin.mark:
+        value = contract.observed.value(margin.mark, day * DAY, "mark")
+        return abs(value) // unit_of(books, margin.money) * (1 if value > 0 else -1)
+    late = sum(each.amount if each.payer == row.terms.other else -each.amount for each in row.owed)
+    return contract.sign * _lent(books, row, contract, day * DAY)[1] + late
+
+
+def close_out(
+    books: Books, place: BlockContext, row: ContractRow, margin: AgreeMargin, contract: Contract, debtor: bytes
+) -> None:
+    """A default under a margin agreement. The other side gets what the contract is worth to it: money first, then
+    eligible assets at their price without haircut. Only if these are not enough does it get the others, whole."""
+    identifier, today = margin.contract, calendar_of(books, contract.terms).day_of(place.time_ms)
+    valuation = Valuation(books, contract.observed, margin.money, today)
+    claim = exposure_of(books, row, margin, contract, today) * (1 if debtor == row.terms.other else -1)
+    pledged = {asset: amount for account, asset, amount in pledges_of(books, identifier) if account == debtor}
+    for asset in (margin.money, *(each.asset for each in margin.eligible)):
+        units = valuation.units_for(asset, claim, pledged.pop(asset, 0))
+        claim -= valuation.worth(asset, units)
+        _hand_over(books, place, identifier, row, asset, debtor, units)
+    for asset, amount in pledged.items() if claim > 0 else ():
+        _hand_over(books, place, identifier, row, asset, debtor, amount)
     end(books, place, identifier, row, ContractStatus.DEFAULTED, 0)

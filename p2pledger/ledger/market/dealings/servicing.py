@@ -7,6 +7,8 @@
     paid          what was left over is the issuer's again. Who got how much is kept for 20 business days, for the
                   market claims of trades that settle late (``market_claims.py``)
 
+A redemption needs no holders written down (``redemption.py``). A bond can announce by itself (``bonds.py``).
+
 What the issuer pays in leaves his free money for the bucket PAID_IN, under the action's identifier: from then on it is
 there for the holders, and no order over the issuer stops it. If it is not there on the payment day, nobody is paid, for
 then some would get all and others nothing. The action waits, and pays in the block after the money has come.
@@ -33,30 +35,55 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     Entitled,
     OpenAction,
     RecordDay,
+    holders_behind,
     open_actions_of,
+    part_for,
     payment_for,
     put_action,
     require_action,
     set_claim_days,
     write_down,
 )
+from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.ledger.market.conditions.omnibus import credit_customer
 from p2pledger.ledger.market.conditions.parties import same_party
+from p2pledger.ledger.market.dealings.contract_terms import RETRY_MS
 from p2pledger.ledger.market.dealings.market_claims import claims_end_ms
+from p2pledger.ledger.market.dealings.redemption import next_round_ms, redeem_next
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
-from p2pledger.ledger.tables import AssetFlag, Holding, register_of
+from p2pledger.ledger.tables import AssetFlag, register_of
 from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.making import replace
-from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
+from p2pledger.primitives.market.actions import (
+    ActionKind,
+    AnnounceAction,
+    FundAction,
+    Rounding,
+    ServiceBond,
+    WithdrawAction,
+)
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 
-__all__ = ["RULES", "pay_holders", "record_holders"]
+__all__ = [
+    "RULES",
+    "announce",
+    "has_other_redemption",
+    "has_room",
+    "issuer_and_keeper",
+    "pay_holders",
+    "record_holders",
+    "require_issuer",
+    "require_redeemable",
+    "row_of",
+    "withdraw",
+]
 
 _PIECE: Final = 128
 """Holders that one item of due work looks at."""
@@ -68,12 +95,59 @@ _EVERYBODY: Final = b"\xff" * 32
 """No account is behind this one."""
 
 
-def _issuer_and_keeper(books: Books, terms: AnnounceAction) -> Iterator[bytes]:
+def issuer_and_keeper(books: Books, terms: AnnounceAction | ServiceBond) -> Iterator[bytes]:
+    """Who signs for what an asset pays."""
     yield terms.by
     register = books.register(register_of(terms.asset))
     if register is None:
         raise Refused(Reason.UNKNOWN_REGISTER)
     yield register.depository
+
+
+def require_issuer(books: Books, terms: AnnounceAction | ServiceBond) -> None:
+    if not same_party(books, terms.by, require_asset(books, terms.asset).issuer):
+        raise Refused(Reason.NOT_PERMITTED, rule="the issuer announces what his asset pays")
+
+
+def require_redeemable(books: Books, asset: bytes) -> None:
+    row = require_asset(books, asset)
+    if row.kind is AssetKind.MONEY:
+        raise Refused(Reason.BAD_ACTION, rule="money is no bond")
+    if row.flags & AssetFlag.MATURED:
+        raise Refused(Reason.BAD_ACTION, rule="it has matured")
+
+
+def has_other_redemption(books: Books, terms: AnnounceAction) -> bool:
+    others = (require_action(books, each) for each in open_actions_of(books, terms.asset) if each != terms.id)
+    return any(other.terms.kind is ActionKind.REDEMPTION for other in others)
+
+
+def has_room(books: Books, asset: bytes) -> bool:
+    """Whether one more action of the asset may be open."""
+    return len(open_actions_of(books, asset)) < _MOST_AT_ONCE
+
+
+def row_of(terms: AnnounceAction, calendar: CalendarRow) -> ActionRow:
+    """A new action, with its days as times."""
+    record_ms, ex_ms = calendar.time_ms(terms.record_day + 1, 0), calendar.time_ms(terms.first_ex_day, 0)
+    return ActionRow(terms, record_ms, calendar.settlement_ms(terms.payment_day), ex_ms)
+
+
+def announce(books: Books, row: ActionRow) -> None:
+    """Writes an action that was judged, and puts its record day into the queue."""
+    identifier, asset = row.terms.id, row.terms.asset
+    books.put(ActionOf, ActionOf.key(asset, identifier), ActionOf())
+    books.put(OpenAction, OpenAction.key(asset, identifier), OpenAction())
+    put_action(books, identifier, row)
+    set_claim_days(books, asset)
+    books.put(RecordDay, RecordDay.key(row.record_ms.to_bytes(8, "big"), identifier), RecordDay())
+    schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
+
+
+def withdraw(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, operation: int) -> None:
+    """Ends an action whose record day has not ended."""
+    _forget_record_day(books, identifier, row)
+    _end(books, place, identifier, row, ActionStatus.WITHDRAWN, operation)
 
 
 class AnnounceActionRule:
@@ -84,47 +158,40 @@ class AnnounceActionRule:
     needs       the asset, and money; terms that fit each other; a record day that has not ended, and a later payment
                 day that is a business day of the calendar; of an action that was announced before the same asset and,
                 if something was paid in, the same money; an ex day that is still to come; at most 64 open actions of
-                the asset, which are open until 20 business days after their holders were paid
+                the asset, which are open until 20 business days after their holders were paid; for a redemption a
+                security without another one, and an amount without a rate that is rounded down
     changes     the corporate action; its record day is in the queue
     refuses     (unknown_register), not_permitted, unknown_asset, wrong_money, unknown_calendar, action_closed,
                 bad_action (naming what does not fit)
     """
 
     def must_sign(self, books: Books, operation: AnnounceAction) -> Iterator[bytes]:
-        yield from _issuer_and_keeper(books, operation)
+        yield from issuer_and_keeper(books, operation)
 
     def execute(self, books: Books, operation: AnnounceAction, place: BlockContext) -> None:
         identifier, asset = operation.id, operation.asset
         permissions.require(books, place, operation.by, operation.code, asset=asset)
-        if not same_party(books, operation.by, require_asset(books, asset).issuer):
-            raise Refused(Reason.NOT_PERMITTED, rule="the issuer announces what his asset pays")
+        require_issuer(books, operation)
         if require_asset(books, operation.money).kind is not AssetKind.MONEY:
             raise Refused(Reason.WRONG_MONEY)
         calendar = require_calendar(books, operation.calendar)
-        row = ActionRow(
-            operation,
-            calendar.time_ms(operation.record_day + 1, 0),
-            calendar.settlement_ms(operation.payment_day),
-            calendar.time_ms(operation.first_ex_day, 0),
-        )
+        row = row_of(operation, calendar)
         before = books.row(ActionRow, ActionRow.key(identifier))
         if before is not None:
             _require_announced(before)
         _require_sound(row, calendar, place)
         _require_ex_day(row, before, place)
+        if operation.kind is ActionKind.REDEMPTION:
+            _require_redemption(books, operation)
         if before is None:
-            _require_few(books, asset)
-            books.put(ActionOf, ActionOf.key(asset, identifier), ActionOf())
-            books.put(OpenAction, OpenAction.key(asset, identifier), OpenAction())
+            if not has_room(books, asset):
+                raise Refused(Reason.BAD_ACTION, rule=f"{_MOST_AT_ONCE} others of the asset are open")
         else:
             if asset != before.terms.asset or (before.paid_in and operation.money != before.terms.money):
                 raise Refused(Reason.BAD_ACTION, rule="another asset, or other money than was paid in")
             _forget_record_day(books, identifier, before)
-            row = replace(row, paid_in=before.paid_in)
-        put_action(books, identifier, row)
-        set_claim_days(books, asset)
-        books.put(RecordDay, RecordDay.key(row.record_ms.to_bytes(8, "big"), identifier), RecordDay())
-        schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
+            row = replace(row, paid_in=before.paid_in, is_drawn=before.is_drawn)
+        announce(books, row)
 
 
 def _require_sound(row: ActionRow, calendar: CalendarRow, place: BlockContext) -> None:
@@ -155,9 +222,13 @@ def _require_ex_day(row: ActionRow, before: ActionRow | None, place: BlockContex
         raise Refused(Reason.BAD_ACTION, rule="the ex day has begun")
 
 
-def _require_few(books: Books, asset: bytes) -> None:
-    if len(open_actions_of(books, asset)) >= _MOST_AT_ONCE:
-        raise Refused(Reason.BAD_ACTION, rule=f"{_MOST_AT_ONCE} others of the asset are open")
+def _require_redemption(books: Books, terms: AnnounceAction) -> None:
+    """Units still change hands while they are redeemed: only if it is rounded down is the money enough for all."""
+    require_redeemable(books, terms.asset)
+    if terms.year_days or terms.rounding is not Rounding.DOWN:
+        raise Refused(Reason.BAD_ACTION, rule="a redemption has no rate, and is rounded down")
+    if has_other_redemption(books, terms):
+        raise Refused(Reason.BAD_ACTION, rule="another redemption is announced: withdraw it first")
 
 
 def _require_announced(row: ActionRow) -> None:
@@ -181,14 +252,13 @@ class WithdrawActionRule:
     """
 
     def must_sign(self, books: Books, operation: WithdrawAction) -> Iterator[bytes]:
-        yield from _issuer_and_keeper(books, require_action(books, operation.action).terms)
+        yield from issuer_and_keeper(books, require_action(books, operation.action).terms)
 
     def execute(self, books: Books, operation: WithdrawAction, place: BlockContext) -> None:
         identifier, row = operation.action, require_action(books, operation.action)
         permissions.require(books, place, row.terms.by, operation.code, asset=row.terms.asset)
         _require_announced(row)
-        _forget_record_day(books, identifier, row)
-        _end(books, place, identifier, row, ActionStatus.WITHDRAWN, operation.code)
+        withdraw(books, place, identifier, row, operation.code)
 
 
 class FundActionRule:
@@ -214,12 +284,19 @@ class FundActionRule:
         if operation.money != money:
             raise Refused(Reason.WRONG_MONEY)
         require_amount(amount)
-        spot = Spot(Bucket.PAID_IN, identifier)
-        move(books, place, Movement(money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, operation.code))
-        row = replace(row, paid_in=row.paid_in + amount)
-        put_action(books, identifier, row)
+        row = _pay_in(books, place, identifier, row, amount, operation.code)
         if row.status is ActionStatus.RECORDED and not row.missing:
             schedule(books, max(row.pay_ms, place.time_ms), DueKind.PAY_HOLDERS, identifier)
+
+
+def _pay_in(
+    books: Books, place: BlockContext, identifier: bytes, row: ActionRow, amount: int, operation: int
+) -> ActionRow:
+    payer, spot = row.terms.by, Spot(Bucket.PAID_IN, identifier)
+    move(books, place, Movement(row.terms.money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, operation))
+    row = replace(row, paid_in=row.paid_in + amount)
+    put_action(books, identifier, row)
+    return row
 
 
 # By itself ------------------------------------------------------------------------------------------------------------
@@ -235,11 +312,11 @@ def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
     if row.status is not ActionStatus.RECORDING:
         return 1
     asset, piece = row.terms.asset, _piece(place)
-    holdings = list(islice(books.rows(Holding, asset, asset + row.recorded_to if row.recorded_to else None), piece))
-    for key, holding in holdings:
-        row = write_down(books, reference, row, key[16:], holding.total)
+    holdings = list(islice(holders_behind(books, asset, row.recorded_to), piece))
+    for account, customer, units in holdings:
+        row = write_down(books, reference, row, account, units, customer)
     if len(holdings) == piece:
-        put_action(books, reference, replace(row, recorded_to=holdings[-1][0][16:]))
+        put_action(books, reference, replace(row, recorded_to=holdings[-1][0] + holdings[-1][1]))
         schedule(books, place.time_ms, DueKind.RECORD_HOLDERS, reference)
         return piece
     put_action(books, reference, replace(row, status=ActionStatus.RECORDED, recorded_to=_EVERYBODY))
@@ -256,28 +333,45 @@ def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
     if row.status is ActionStatus.PAID:
         return _forget_holders(books, place, reference, row)
     if row.status is ActionStatus.RECORDED and _may_begin(books, place, reference, row):
-        row = replace(row, status=ActionStatus.PAYING)
+        row = replace(require_action(books, reference), status=ActionStatus.PAYING)
     if row.status is not ActionStatus.PAYING:
         return 1
+    if row.terms.kind is ActionKind.REDEMPTION:
+        return _redeem(books, place, reference, row)
     terms, spot, piece = row.terms, Spot(Bucket.PAID_IN, reference), _piece(place)
     after = Entitled.key(reference, row.paid_to) if row.paid_to else None
     next_ones = list(islice(books.rows(Entitled, Entitled.prefix(reference), after), piece))
     paid = row.paid
     for key, entitled in next_ones:
-        amount, account = payment_for(terms, entitled.units), key[33:65]
-        books.put(Entitled, key, Entitled(entitled.units, amount))
+        account, customer = key[33:65], entitled.customer
+        got = part_for(terms, entitled.units) if customer else payment_for(terms, entitled.units)
+        books.put(Entitled, key, Entitled(entitled.units, got, customer, entitled.for_customers))
+        amount = got - entitled.for_customers
         if amount:
             cause = Cause.SETTLEMENT
             move(books, place, Movement(terms.money, terms.by, spot, account, FREE_SPOT, amount, cause, 0))
             paid += amount
+            if customer:
+                credit_customer(books, account, terms.money, customer, amount)
     row = replace(row, paid=paid, holders=row.holders - len(next_ones))
     if row.holders:
-        row = replace(row, paid_to=next_ones[-1][0][33:65])
+        row = replace(row, paid_to=next_ones[-1][0][33:])
         put_action(books, reference, row)
         schedule(books, place.time_ms, DueKind.PAY_HOLDERS, reference)
     else:
         _end(books, place, reference, row, ActionStatus.PAID, 0)
     return len(next_ones)
+
+
+def _redeem(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
+    """Each holder costs two movements."""
+    row, count = redeem_next(books, place, identifier, row, max(1, _piece(place) // 2))
+    if circulating(books, row.terms.asset):
+        put_action(books, identifier, row)
+        schedule(books, next_round_ms(books, place, row), DueKind.PAY_HOLDERS, identifier)
+    else:
+        _end(books, place, identifier, row, ActionStatus.PAID, 0)
+    return 2 * count
 
 
 def _forget_holders(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
@@ -302,7 +396,7 @@ def _close(books: Books, identifier: bytes, asset: bytes) -> None:
 
 def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> bool:
     """Whether the holders are paid now. A day that was closed at short notice moves the payment to the next one; money
-    that is missing does when it comes (``FundActionRule``)."""
+    that is missing does when it comes (``FundActionRule``), or can be drawn."""
     calendar = require_calendar(books, row.terms.calendar)
     day = calendar.day_of(row.pay_ms)
     following, _ = calendar.moved_on(day)
@@ -311,6 +405,11 @@ def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: Action
         put_action(books, identifier, replace(row, pay_ms=pay_ms))
         schedule(books, pay_ms, DueKind.PAY_HOLDERS, identifier)
         return False
+    if row.missing and row.is_drawn:
+        try:
+            row = _pay_in(books, place, identifier, row, row.missing, 0)
+        except Refused:
+            schedule(books, place.time_ms + RETRY_MS, DueKind.PAY_HOLDERS, identifier)
     return not row.missing
 
 

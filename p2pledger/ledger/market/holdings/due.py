@@ -32,6 +32,8 @@ class DueKind(IntEnum):
     PAY_HOLDERS = 9
     CONTRACT = 10
     PAY_CLAIMS = 11
+    BOND = 12
+    MARGIN = 13
 
 
 @dataclass(frozen=True, slots=True)

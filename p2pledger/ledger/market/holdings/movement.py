@@ -12,6 +12,7 @@ The *cause* decides who is asked:
     ORDER         by an order of authority                            nobody                   -
     CREATION      units come into being (no source)                   every guard, supply      issued grows
     DESTRUCTION   units cease to be (no target)                       every guard, supply      redeemed grows
+    REDEMPTION    a bond is paid back (no target)                     guards of orders alone   redeemed grows
     ARRIVAL       units come from another register (no source)        every guard              FLOWS in grows
     DEPARTURE     units go to another register (no target)            every guard              FLOWS out grows
 
@@ -49,6 +50,7 @@ class Cause(Enum):
     DESTRUCTION = "destruction"
     ARRIVAL = "arrival"
     DEPARTURE = "departure"
+    REDEMPTION = "redemption"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +79,7 @@ class Movement:
 
 
 _WITHOUT_SOURCE: Final = frozenset({Cause.CREATION, Cause.ARRIVAL})
-_WITHOUT_TARGET: Final = frozenset({Cause.DESTRUCTION, Cause.DEPARTURE})
+_WITHOUT_TARGET: Final = frozenset({Cause.DESTRUCTION, Cause.DEPARTURE, Cause.REDEMPTION})
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,22 +3,23 @@
 from __future__ import annotations
 
 from p2pledger.contracts.running import State
+from p2pledger.ledger.market.dealings.contract_terms import running
 from p2pledger.ledger.market.dealings.contracts import (
     ContractOf,
     ContractRow,
     ContractStatus,
+    MarginRow,
     pledges_of,
-    running,
 )
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.primitives.amounts import amount_text
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.dates import time_text
+from p2pledger.primitives.dates import day_text, time_text
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.statements import ContractLine, Contracts, UnitsLine
 
-__all__ = ["contract", "contracts", "needed_by"]
+__all__ = ["contract", "contracts", "margin_needs", "needed_by", "untold_text"]
 
 
 def contracts(read: Reading, fields: Fields) -> Contracts:
@@ -71,9 +72,27 @@ def _line(read: Reading, identifier: bytes, row: ContractRow) -> ContractLine:
 def _next(read: Reading, row: ContractRow) -> str:
     if row.ended_ms:
         return ""
-    if row.status is ContractStatus.RUNNING:
-        return f"it goes on by itself at {time_text(row.next_ms)}"
-    return needed_by(read, row)[1]
+    is_running = row.status is ContractStatus.RUNNING
+    own = f"it goes on by itself at {time_text(row.next_ms)}" if is_running else needed_by(read, row)[1]
+    margin = read.books.row(MarginRow, MarginRow.key(row.terms.id))
+    return own if margin is None else f"{own}; {margin_needs(read, row, margin)[1]}"
+
+
+def untold_text(read: Reading, publishers: tuple[bytes, ...], what: str, next_ms: int) -> str:
+    """Who has to publish which value."""
+    names = " or ".join(map(read.called, publishers))
+    return f"{names} has to publish {what}; the ledger tries again at {time_text(next_ms)}"
+
+
+def margin_needs(read: Reading, row: ContractRow, margin: MarginRow) -> tuple[set[bytes], str]:
+    """Whom a margin agreement waits for, and what they have to do."""
+    if margin.untold:
+        return set(row.terms.publishers), untold_text(read, row.terms.publishers, margin.untold, margin.next_ms)
+    for call in margin.call:
+        amount = f"{amount_text(call.amount, read.decimals(call.asset))} {asset_text(call.asset)}"
+        until = f"or defaults on {day_text(margin.default_day)}"
+        return {call.payer}, f"margin call: {read.called(call.payer)} has to cover {amount} more, {until}"
+    return set(), f"margin is valued at {time_text(margin.next_ms)}"
 
 
 def needed_by(read: Reading, row: ContractRow) -> tuple[set[bytes], str]:
@@ -90,6 +109,5 @@ def needed_by(read: Reading, row: ContractRow) -> tuple[set[bytes], str]:
     try:
         running(read.books, row.terms, row.exercised, state.time).step(state)
     except InvalidInput as error:
-        names = " or ".join(map(read.called, row.terms.publishers))
-        return set(row.terms.publishers), f"{names} has to publish {error.what}; {again}"
+        return set(row.terms.publishers), untold_text(read, row.terms.publishers, error.what, row.next_ms)
     return set(), again

@@ -14,16 +14,18 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     payment_for,
     require_action,
 )
+from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.dealings.market_claims import claims_of
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.primitives.amounts import amount_text
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.dates import day_text, time_text
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.rates import rate_text
 from p2pledger.primitives.statements import ActionLine, Actions, Income, IncomeLine
 
-__all__ = ["actions", "income", "missing_text", "unpaid_actions"]
+__all__ = ["actions", "income", "lacking", "missing_text", "unpaid_actions"]
 
 
 def actions(read: Reading, fields: Fields) -> Actions:
@@ -60,18 +62,31 @@ def _line(read: Reading, identifier: bytes, row: ActionRow) -> ActionLine:
 
 def _next(read: Reading, row: ActionRow) -> str:
     """What happens next, for holders and issuer."""
+    is_redemption = row.terms.kind is ActionKind.REDEMPTION
     match row.status:
+        case ActionStatus.ANNOUNCED if is_redemption:
+            return f"its units are exchanged for money from {time_text(row.pay_ms)} on"
+        case ActionStatus.PAYING if is_redemption:
+            left = amount_text(circulating(read.books, row.terms.asset), read.decimals(row.terms.asset))
+            return f"{left} units are left; each is paid at the first settlement time at which it is free"
         case ActionStatus.ANNOUNCED:
             return f"who holds it at the end of {day_text(row.terms.record_day)} is paid"
         case ActionStatus.RECORDING:
             return "its holders are being written down"
-        case ActionStatus.RECORDED if row.missing:
+        case ActionStatus.RECORDED if row.missing and (not row.is_drawn or row.pay_ms <= read.place.time_ms):
             return missing_text(read, row)
         case ActionStatus.RECORDED:
             return f"all holders are paid from {time_text(row.pay_ms)} on"
         case ActionStatus.PAYING:
             return f"{row.holders:,} holders are still to be paid"
     return ""
+
+
+def lacking(read: Reading, row: ActionRow) -> bool:
+    """Whether the issuer has to act: the ledger cannot draw what is missing. Only he may learn it in advance."""
+    if row.is_drawn and row.pay_ms > read.place.time_ms:
+        return row.missing > read.books.holding(row.terms.money, row.terms.by).free
+    return bool(row.missing)
 
 
 def missing_text(read: Reading, row: ActionRow) -> str:
@@ -134,6 +149,6 @@ def _income_line(read: Reading, identifier: bytes, row: ActionRow, account: byte
         read.decimals(terms.money),
         payment_for(terms, units),
         row.pay_ms,
-        row.status is not ActionStatus.ANNOUNCED,
+        row.status is not ActionStatus.ANNOUNCED and terms.kind is not ActionKind.REDEMPTION,
         what,
     )

@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from p2pledger.ledger import queries
 from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus
 from p2pledger.ledger.market.conditions.money import Money
+from p2pledger.ledger.market.dealings.bonds import BondRow
 from p2pledger.ledger.market.dealings.closures import foreseen
-from p2pledger.ledger.market.dealings.contracts import ContractStatus, require_contract
+from p2pledger.ledger.market.dealings.contracts import ContractStatus, MarginRow, require_contract
 from p2pledger.ledger.market.dealings.escrow import EscrowRow
 from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, Matched, legs_of, participants_of
 from p2pledger.ledger.market.dealings.market_claims import amount_due, claims_end_ms, claims_of
@@ -16,8 +17,8 @@ from p2pledger.ledger.market.dealings.payments import Payment, PaymentStatus, qu
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.breaks import break_text, breaks_of
-from p2pledger.ledger.market.reading.contracts import needed_by
-from p2pledger.ledger.market.reading.income import missing_text, unpaid_actions
+from p2pledger.ledger.market.reading.contracts import margin_needs, needed_by, untold_text
+from p2pledger.ledger.market.reading.income import lacking, missing_text, unpaid_actions
 from p2pledger.ledger.market.reading.reasons import Standing, moved_text
 from p2pledger.ledger.market.reading.shortages import given_by, lacks_text, short_line
 from p2pledger.ledger.tables import Table, register_of
@@ -48,6 +49,10 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
             lines += _escrow_tasks(read, item.reference, accounts)
         elif item.kind is DueKind.CONTRACT:
             lines += _contract_tasks(read, item.reference, accounts)
+        elif item.kind is DueKind.MARGIN:
+            lines += _margin_tasks(read, item.reference, accounts)
+        elif item.kind is DueKind.BOND:
+            lines += _bond_tasks(read, item.reference[:16], accounts)
         elif item.kind is DueKind.PAYMENT_RETRY:
             lines += _payment_tasks(read, item.reference, accounts)
         elif item.kind is DueKind.PAY_CLAIMS:
@@ -184,7 +189,7 @@ def _claim_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> Iterator
 
 def _funding_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for identifier, row in unpaid_actions(read):
-        if row.missing and row.terms.by in accounts:
+        if row.terms.by in accounts and lacking(read, row):
             what = f"{row.terms.kind.name.lower()} of {asset_text(row.terms.asset)}: {missing_text(read, row)}"
             yield TaskLine("fund_action", identifier, row.terms.by, row.pay_ms, what)
 
@@ -197,6 +202,24 @@ def _contract_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> I
     operation = "transfer" if row.status is ContractStatus.LATE else "publish_value"
     for account in needed & accounts:
         yield TaskLine(operation, identifier, account, row.next_ms, what)
+
+
+def _margin_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
+    margin = read.books.row(MarginRow, MarginRow.key(identifier))
+    if margin is not None:
+        needed, what = margin_needs(read, require_contract(read.books, identifier), margin)
+        operation = "publish_value" if margin.untold else "secure_contract"
+        for account in needed & accounts:
+            yield TaskLine(operation, identifier, account, margin.next_ms, what)
+
+
+def _bond_tasks(read: Reading, asset: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
+    row = read.books.row(BondRow, BondRow.key(asset))
+    if row is not None and row.untold:
+        what = f"interest of {asset_text(asset)}: {untold_text(read, row.terms.publishers, row.untold, row.next_ms)}"
+        for account in accounts & {row.terms.by, *row.terms.publishers}:
+            operation = "publish_value" if account in row.terms.publishers else "wait"
+            yield TaskLine(operation, asset, account, row.next_ms, what)
 
 
 def _break_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:

@@ -983,7 +983,7 @@ class Room:
         if known and self.one_in(4):
             return replace(self.pick(known), amount=self.pick((1, 2, 3)))
         record_day = self.today + self.pick((0, 0, 0, 0, 1, -1))
-        kind = self.pick(list(actions.ActionKind))
+        kind = self.pick(list(actions.ActionKind)[: 3 if self.one_in(2) else 2])
         ex_day = self.pick((0, 0, record_day, record_day + 1)) if kind is actions.ActionKind.DIVIDEND else 0
         asset, calendar_name = self.pick((BOND, BOND, SHARE)), self.pick(("", "", "", "A", "B", "D"))
         return actions.AnnounceAction(
@@ -992,6 +992,16 @@ class Room:
             record_day + self.pick((1, 1, 1, 2, 0)), calendar_name, self.pick(list(actions.Rounding)),
             ex_day=ex_day,
         )  # fmt: skip
+
+    def service_bond(self) -> Operation:
+        """Daily interest, of the bond that the other operations need least."""
+        terms = {
+            "contractType": "PAM", "contractRole": "RPA", "statusDate": day_text(self.today),
+            "currency": asset_text(CASH), "initialExchangeDate": day_text(self.today), "notionalPrincipal": "1",
+            "maturityDate": day_text(self.today + self.pick((2, 3, 9))), "nominalInterestRate": "3.65",
+            "dayCountConvention": "A365", "cycleOfInterestPayment": "P1D",
+        }  # fmt: skip
+        return actions.ServiceBond(account("issuer"), BOND_ACROSS, 100, Terms.read(terms).encode())
 
     def bought_with_dividend(self, asset: bytes) -> list[Operation]:
         """Some shares, today, which the seller still has tomorrow when a record day has ended."""
@@ -1100,6 +1110,11 @@ class Room:
     def end_contract(self) -> Operation:
         found = self.a_contract()
         return self.agree_contract() if found is None else contracts.EndContract(found[0])
+
+    def agree_margin(self) -> Operation:
+        if (found := self.a_contract()) is None:
+            return self.agree_contract()
+        return contracts.AgreeMargin(found[0], CASH, self.pick((0, 100)), self.pick((0, 10)), self.pick(("", PRICE)))
 
     def publish_value(self) -> Operation:
         who = self.pick(("auditor", "auditor", "auditor", "alice"))

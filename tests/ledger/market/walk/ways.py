@@ -9,6 +9,7 @@ won, and adds up what the operations that succeeded, and the due work whose time
                 due work on a contract
                 lock, lock_instruction, place_offer, open_escrow, pay_across  locked, settling, escrowed, pending
                 redeem, cross, pay_across (money, and reserves)               nowhere, the other register, the bank
+                due work: margin, a drawn payment, a redemption               pledged, paid_in, nowhere
                 clawback and forced transfer                                  the order's target
     locked      release, by the controller that it names                      the owner's free units
                 forced transfer                                               the target, under the same controller
@@ -40,7 +41,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, Enti
 from p2pledger.ledger.market.conditions.money import Money
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.conditions.parties import accounts_of
-from p2pledger.ledger.market.dealings.contracts import ContractRow
+from p2pledger.ledger.market.dealings.contracts import ContractRow, MarginRow
 from p2pledger.ledger.market.dealings.escrow import EscrowRow
 from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow
 from p2pledger.ledger.market.dealings.market_claims import MarketClaim
@@ -168,6 +169,8 @@ class _Walked:
                     self._holders_paid(item.reference)
                 case DueKind.CONTRACT:
                     self._contract_paid(item.reference)
+                case DueKind.MARGIN:
+                    self._margin_called(item.reference)
                 case DueKind.PAY_CLAIMS:
                     self._claims_passed(item.reference)
                 case DueKind.PAYMENT_RETRY:
@@ -226,6 +229,10 @@ class _Walked:
             case actions.WithdrawAction():
                 row = self.row(ActionRow, ActionRow.key(act.action))
                 ways.leave(row.terms.money, row.terms.by, PAID_IN, row.paid_in, act.action)
+            case actions.ServiceBond():
+                for row_key, _ in self.before.rows(OpenAction, OpenAction.prefix(act.asset)):
+                    row = self.row(ActionRow, ActionRow.key(row_key[17:49]))
+                    ways.leave(row.terms.money, row.terms.by, PAID_IN, row.paid_in * row.is_drawn, row_key[17:49])
             case contracts.SecureContract():
                 ways.set_aside(act.asset, act.by, PLEDGED, act.amount, act.contract)
             case contracts.ReleaseCollateral():
@@ -244,6 +251,23 @@ class _Walked:
         written = [row_key[33:65] for row_key, _ in self.before.rows(Entitled, Entitled.prefix(identifier))]
         holders = [account for asset, account, _, _ in self.spots if asset == row.terms.asset]
         self.found.gains |= {(row.terms.money, account) for account in (*written, *holders)}
+        now = self.after.row(ActionRow, ActionRow.key(identifier))
+        assert now is not None
+        if row.is_drawn:
+            self.found.set_aside(row.terms.money, row.terms.by, PAID_IN, max(0, now.due - row.paid_in), identifier)
+        if row.terms.kind is actions.ActionKind.REDEMPTION:
+            for account in set(holders):
+                self.found.leave(row.terms.asset, account, FREE, self.before.holding(row.terms.asset, account).free)
+            # Units that came by a settlement of the same block are paid to who got them.
+            self.found.gains |= {(row.terms.money, who) for asset, who in self.found.gains if asset == row.terms.asset}
+
+    def _margin_called(self, identifier: bytes) -> None:
+        """Either side may have to pledge the money of the agreement, or be closed out."""
+        agreed = self.row(ContractRow, ContractRow.key(identifier)).terms
+        money = self.row(MarginRow, MarginRow.key(identifier)).terms.money
+        for side in (agreed.by, agreed.other):
+            self.found.set_aside(money, side, PLEDGED, self.after.holding(money, side).locked, identifier)
+        self._contract_paid(identifier)
 
     def _contract_paid(self, identifier: bytes) -> None:
         """Each side pays the other one in the currencies of the contract, and with what it has pledged."""

@@ -1,0 +1,54 @@
+"""What collateral is worth: units at a published price, in the smallest unit of some money.
+
+The price of an asset is published under the asset's name, such as ``CND100000017@CSDC``: so much money for one unit,
+both as people count them. Everything is rounded against who gives the collateral.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from fractions import Fraction
+from math import ceil
+
+from p2pledger.contracts.decimals import ONE
+from p2pledger.contracts.moments import DAY
+from p2pledger.contracts.observed import Observed
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.rule import require_asset
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.rates import BILLION, NO_RATE
+
+__all__ = ["Valuation", "is_haircut"]
+
+
+def is_haircut(rate: int) -> bool:
+    """Whether an encoded rate is at least 0 % and below 100 %."""
+    return NO_RATE <= rate < NO_RATE + BILLION
+
+
+@dataclass(frozen=True, slots=True)
+class Valuation:
+    """Prices in one money on one day. Every method raises InvalidInput ``not_observed`` where none is young enough."""
+
+    books: Books
+    told: Observed
+    money: bytes
+    day: int
+
+    def price(self, asset: bytes, haircut: int = NO_RATE) -> Fraction:
+        """Smallest units of the money for a smallest unit of the asset, less a haircut (an encoded rate)."""
+        if asset == self.money:
+            return Fraction(1)
+        published = max(0, self.told.value(asset_text(asset), self.day * DAY, "collateral"))
+        above, below = (10 ** require_asset(self.books, each).decimals for each in (self.money, asset))
+        return Fraction(published * above * (BILLION + NO_RATE - haircut), ONE * below * BILLION)
+
+    def worth(self, asset: bytes, units: int, haircut: int = NO_RATE) -> int:
+        return int(units * self.price(asset, haircut)) if units else 0
+
+    def units_for(self, asset: bytes, amount: int, most: int, haircut: int = NO_RATE) -> int:
+        """The fewest units that are worth an amount; ``most`` where so many are not."""
+        if amount <= 0 or not most:
+            return 0
+        price = self.price(asset, haircut)
+        return min(most, ceil(amount / price)) if price else most

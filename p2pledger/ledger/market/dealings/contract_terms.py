@@ -1,0 +1,158 @@
+"""Terms on the ledger: how they are judged before anybody signs, and reckoned with its calendars and publishers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Final
+
+from p2pledger.contracts.decimals import ONE
+from p2pledger.contracts.moments import DAY, MONTHS, Cycle, later
+from p2pledger.contracts.observed import Observed, Unplanned
+from p2pledger.contracts.running import Contract, State
+from p2pledger.contracts.terms import KINDS, Terms
+from p2pledger.contracts.types import contract_of
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
+from p2pledger.ledger.market.conditions.published import Published
+from p2pledger.ledger.rule import Refused, require_asset
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.market.actions import ServiceBond
+from p2pledger.primitives.market.contracts import AgreeContract
+from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "FAULTS",
+    "LOANS",
+    "RETRY_MS",
+    "calendar_of",
+    "cost_of",
+    "end_of",
+    "judging_terms",
+    "next_ms",
+    "require_few_events",
+    "require_runs",
+    "running",
+    "unit_of",
+]
+
+FAULTS: Final = (InvalidInput, PeerFault, ArithmeticError, LookupError, TypeError, ValueError)
+"""What may come of terms that somebody wrote. No node stops for it: the terms are refused, or the contract ends."""
+RETRY_MS: Final = 3_600_000
+"""Between two tries to pay, or to learn a price."""
+LOANS: Final = frozenset({"PAM", "LAM", "NAM", "ANN", "LAX", "CLM"})
+_COST: Final = 8
+"""Of a look at a contract, in settled legs: its terms are reckoned anew each time."""
+_EVENTS_OF_COST: Final = 16
+"""So many things on its agenda cost as much as another leg."""
+_MOST_EVENTS: Final = 1_000
+
+
+def calendar_of(books: Books, terms: Terms) -> CalendarRow:
+    """The one that the terms name. Those that everybody knows run on UTC."""
+    return NO_CALENDAR if terms.calendar in ("NC", "MF") else require_calendar(books, terms.calendar)
+
+
+def running(books: Books, agreed: AgreeContract | ServiceBond, exercised: int = 0, last: int = 0) -> Contract:
+    """The contract as the ledger reckons it. InvalidInput where it cannot; ``unknown_calendar``.
+
+    ``last`` is the moment up to which it has come. That day was a business day, whatever the calendar says since.
+    """
+    terms = Terms.decode(agreed.terms)
+    calendar = calendar_of(books, terms)
+    events = (Unplanned(exercised, "XD"),) if exercised else ()
+    told = Published(events=events, books=books, publishers=agreed.publishers, greatest_age=agreed.greatest_age)
+    if calendar is NO_CALENDAR:
+        return contract_of(terms, told)
+    return contract_of(terms, told, is_open=lambda day: day == last // DAY or calendar.is_business_day(day))
+
+
+def cost_of(contract: Contract | None) -> int:
+    """Of a look at a contract, as due work counts; None: its terms could not be reckoned."""
+    return _COST + (0 if contract is None else len(contract.agenda) // _EVENTS_OF_COST)
+
+
+def next_ms(books: Books, contract: Contract, state: State) -> int | None:
+    """When the ledger does what comes next: on a mere day when its calendar settles, and never on a closed one."""
+    moment = contract.due_after(state)
+    if moment is None:
+        return None
+    calendar = calendar_of(books, contract.terms)
+    day, second = divmod(moment, DAY)
+    day, _ = calendar.moved_on(day)
+    if second in (0, DAY - 1):
+        return calendar.settlement_ms(day)
+    return calendar.time_ms(day, second // 60) + second % 60 * 1_000
+
+
+def unit_of(books: Books, asset: bytes) -> int:
+    """The smallest unit of an asset, as contracts count."""
+    decimals: int = require_asset(books, asset).decimals
+    return ONE // int(10**decimals)
+
+
+def end_of(moment: int, period: Cycle | None) -> int:
+    """Of a period that begins at a moment. One that leads beyond all calendars ends with them."""
+    try:
+        return later(moment, period) if period else moment
+    except InvalidInput:
+        return MONTHS[-1] * DAY
+
+
+@contextmanager
+def judging_terms() -> Iterator[None]:
+    """Whatever goes wrong with terms in here is the refusal ``bad_contract``."""
+    try:
+        yield
+    except Refused:
+        raise
+    except FAULTS as error:
+        raise Refused(
+            Reason.BAD_CONTRACT, error.what if isinstance(error, InvalidInput) else "terms that fit nothing"
+        ) from None
+
+
+def require_few_events(terms: Terms) -> None:
+    """Before any of them is reckoned, for whoever wrote the terms has not paid for that."""
+    values = {name: value for name, value in terms.given.items() if name in KINDS}
+    listed = {name: value if KINDS[name].is_list else (value,) for name, value in values.items()}
+    moments = [moment for name, items in listed.items() if KINDS[name].name == "moment" for moment in items]
+    cycles = [cycle for name, items in listed.items() if KINDS[name].name == "cycle" for cycle in items]
+    if cycles and terms.maturityDate is None:
+        raise Refused(Reason.BAD_CONTRACT, "maturityDate is missing")
+    for cycle in cycles:
+        count = (max(moments) - min(moments)) // (DAY * (cycle.days or 28 * cycle.months))
+        if count > _MOST_EVENTS:
+            raise Refused(Reason.BAD_CONTRACT, f"{count:,} events are more than {_MOST_EVENTS:,}")
+    for each in terms.contractStructure:
+        if each.terms is not None:
+            require_few_events(each.terms)
+
+
+@dataclass(frozen=True, slots=True)
+class _Tried(Observed):
+    """Says 2 % of everything, and remembers what it was asked for."""
+
+    asked: list[str] = field(default_factory=list)
+
+    def value(self, code: str, moment: int, term: str) -> int:
+        self.asked.append(code)
+        return ONE // 50
+
+
+def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract: Contract) -> None:
+    """Lets it run to its end, as if prices were known."""
+    if len(contract.agenda) > _MOST_EVENTS:
+        raise Refused(Reason.BAD_CONTRACT, f"{len(contract.agenda):,} events are more than {_MOST_EVENTS:,}")
+    told = _Tried()
+    calendar = calendar_of(books, contract.terms)
+    tried = contract_of(contract.terms, told, is_open=calendar.is_business_day)
+    # Receipts are alike at all nodes: sets have an order of their own at each, and so has what Python deems a letter.
+    for currency in sorted({event.currency for event in tried.project()}):
+        if not currency.isascii():
+            raise Refused(Reason.BAD_CONTRACT, "a currency is no asset such as CNY@ICBC")
+        require_asset(books, asset_id(currency))
+    if told.asked and not operation.publishers:
+        raise Refused(Reason.BAD_CONTRACT, f"it names no publisher of {told.asked[0]}")

@@ -1,0 +1,81 @@
+"""Redemption: a bond is paid back, and its units cease to be.
+
+No holders are written down for it: each unit is itself the claim to its money. When the record day ends, the number of
+units in the register is fixed (``MaturityGuard``), and with it what the issuer pays in. From the payment day on the
+ledger goes through the holders in pieces, and exchanges their free units for money.
+
+Units on which somebody has a right stay as they are: pledged, locked, in escrow, reserved for a trade, or held by an
+order. Their money waits in the bucket PAID_IN, where neither the issuer nor his creditors reach it. So each right keeps
+its worth, and ends by its own rules. The ledger comes back every business day, and pays whoever has the units free.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, holders_behind, payment_for
+from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.conditions.held import holds_on
+from p2pledger.ledger.market.conditions.omnibus import credit_customer, reallocate, require_unordered
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.move import move
+from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
+from p2pledger.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.primitives.making import replace
+
+__all__ = ["next_round_ms", "redeem_next"]
+
+
+def redeem_next(
+    books: Books, place: BlockContext, identifier: bytes, row: ActionRow, piece: int
+) -> tuple[ActionRow, int]:
+    """Pays the next holders: (the action as it is then, how many were looked at). After the last one ``paid_to`` is
+    empty again."""
+    terms, spot, paid = row.terms, Spot(Bucket.PAID_IN, identifier), row.paid
+    asset, money = terms.asset, terms.money
+    holders = list(islice(holders_behind(books, asset, row.paid_to), piece))
+    for account, customer, share in holders:
+        if customer:
+            units = _from_customer(books, place, asset, account, customer, share)
+        else:
+            units = _disposable(books, place, asset, account)
+        if not units:
+            continue
+        move(books, place, Movement(asset, account, FREE_SPOT, None, FREE_SPOT, units, Cause.REDEMPTION, 0))
+        if amount := payment_for(terms, units):
+            move(books, place, Movement(money, terms.by, spot, account, FREE_SPOT, amount, Cause.SETTLEMENT, 0))
+            paid += amount
+            if customer:
+                credit_customer(books, account, money, customer, amount)
+    paid_to = holders[-1][0] + holders[-1][1] if len(holders) == piece else b""
+    return replace(row, paid=paid, paid_to=paid_to), len(holders)
+
+
+def next_round_ms(books: Books, place: BlockContext, row: ActionRow) -> int:
+    """When the ledger goes on with units that are left."""
+    if row.paid_to:
+        return place.time_ms
+    return require_calendar(books, row.terms.calendar).next_settlement_ms(0, place.time_ms + 1)
+
+
+def _disposable(books: Books, place: BlockContext, asset: bytes, account: bytes) -> int:
+    """The free units that no order holds, and in which no customer has a share."""
+    free, flags = books.holding(asset, account).free, require_account(books, account).flags
+    if flags & AccountFlag.OMNIBUS.value:
+        free -= allocated(books, account, asset)
+    if flags & AccountFlag.ORDERED.value or require_asset(books, asset).flags & AssetFlag.ORDERED.value:
+        free -= sum(held.amount for held in holds_on(books, place, asset, account, FREE_SPOT) if held.stay)
+    return max(0, free)
+
+
+def _from_customer(books: Books, place: BlockContext, asset: bytes, account: bytes, customer: bytes, share: int) -> int:
+    """Gives up a customer's share, unless an order reaches it; how many units that were."""
+    try:
+        require_unordered(books, place, account, asset, customer, share)
+    except Refused:
+        return 0
+    reallocate(books, account, asset, customer, b"", share)
+    return share
