@@ -119,6 +119,10 @@ class Table(IntEnum):
     RULES = 46, 4
     CORPORATE_ACTIONS = 47, 81
     CONTRACTS = 48, 81
+    NETTING = 49, 81
+    REPOS = 50, 81
+    CREDIT = 51, 81
+    FAILS = 52, 81
 
 
 KEY_WIDTHS: Final[Mapping[int, int]] = MappingProxyType({table: table.key_width for table in Table})

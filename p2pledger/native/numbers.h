@@ -66,6 +66,10 @@ enum {
     RULES = 46,
     CORPORATE_ACTIONS = 47,
     CONTRACTS = 48,
+    NETTING = 49,
+    REPOS = 50,
+    CREDIT = 51,
+    FAILS = 52,
 };
 
 /* Flags of assets. */
@@ -78,6 +82,7 @@ enum {
     ASSET_QUARANTINED = 32,
     ASSET_RECORDED = 64,
     ASSET_CLAIMS = 128,
+    ASSET_MATURED = 256,
 };
 
 /* Buckets of a holding. */
@@ -104,6 +109,8 @@ enum {
     DUE_PAY_HOLDERS = 9,
     DUE_CONTRACT = 10,
     DUE_PAY_CLAIMS = 11,
+    DUE_BOND = 12,
+    DUE_MARGIN = 13,
 };
 
 /* Roles of parties. */

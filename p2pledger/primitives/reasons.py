@@ -1,7 +1,7 @@
 """Reason codes: why a transaction was refused. One table for Python, C and the documentation.
 
-Codes below 100 stand in receipts and are part of the protocol (docs/protocol.md, section 4.2): they never change
-their meaning. Codes from 100 on are answers at the edge, given before anything reached the ledger.
+Codes 100 to 199 are answers at the edge, given before anything reached the ledger. All others stand in receipts and are
+part of the protocol (docs/protocol.md, section 4.2): they never change their meaning.
 """
 
 from __future__ import annotations
@@ -134,6 +134,11 @@ class Reason(IntEnum):
     ALREADY_PENDING = 105, "The same transaction is already waiting at this node."
     NOT_READY = 106, "The node is starting or catching up."
     NOT_IN_FORCE = 107, "The transaction has an operation of a rules version that is not in force yet."
+
+    @property
+    def is_of_receipts(self) -> bool:
+        """Whether the ledger gives it, and not the node before it."""
+        return not 100 <= self < 200
 
     @property
     def title(self) -> str:

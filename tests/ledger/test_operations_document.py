@@ -55,7 +55,7 @@ REASONS_PREAMBLE = """\
 rules and guards. Do not edit it.*
 
 A transaction that is refused changes nothing. Its receipt has one reason, and the commands name the rule behind it.
-Codes below 100 stand in receipts. Those from 100 on are answers of a node, which has not handed the transaction on.
+Codes 100 to 199 are answers of a node, which has not handed the transaction on. All others stand in receipts.
 """
 
 EVERY_TRANSACTION = ("expired", "too_far_ahead", "duplicate", "fee_too_low", "unauthorised", "cannot_pay_fee")

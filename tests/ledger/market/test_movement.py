@@ -160,7 +160,7 @@ CAUSES: dict[Cause, tuple[Movement, list[str], list[str]]] = {
     Cause.ORDER: (movement(cause=Cause.ORDER), TOLD, TOLD),
     Cause.CREATION: (movement(source=None, cause=Cause.CREATION), ["entering", "moved"], ["entering", "moved"]),
     Cause.DESTRUCTION: (movement(target=None, cause=Cause.DESTRUCTION), ["leaving", "moved"], ["leaving", "moved"]),
-    Cause.REDEMPTION: (movement(target=None, cause=Cause.REDEMPTION), ["leaving", "moved"], ["leaving", "moved"]),
+    Cause.REDEMPTION: (movement(target=None, cause=Cause.REDEMPTION), ["leaving", "moved"], TOLD),
     Cause.ARRIVAL: (movement(source=None, cause=Cause.ARRIVAL), ["entering", "moved"], ["entering", "moved"]),
     Cause.DEPARTURE: (movement(target=None, cause=Cause.DEPARTURE), ["leaving", "moved"], ["leaving", "moved"]),
 }

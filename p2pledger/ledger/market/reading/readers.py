@@ -351,6 +351,10 @@ TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
         Table.RULES: Tells.PUBLIC,
         Table.CORPORATE_ACTIONS: Tells.ALL,
         Table.CONTRACTS: Tells.ALL,
+        Table.NETTING: Tells.ALL,
+        Table.REPOS: Tells.ALL,
+        Table.CREDIT: Tells.ALL,
+        Table.FAILS: Tells.ALL,
     }
 )
 """Table -> to whom its rows are told. What stands under ALL is read through views, line by line."""

@@ -15,9 +15,9 @@ from p2pledger.primitives.transactions import OPERATIONS
 BEYOND = {
     Reason.RESTRICTED: "no rule refuses so any more: what flags forbid, guards refuse by reasons of their own",
 }
-"""Reasons below 100 that no walk can meet, and why."""
+"""Reasons of receipts that no walk can meet, and why."""
 
-RECEIPTS = tuple(reason for reason in Reason if reason < 100)
+RECEIPTS = tuple(reason for reason in Reason if reason.is_of_receipts)
 
 
 @dataclass
