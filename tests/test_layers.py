@@ -9,6 +9,7 @@ under TYPE_CHECKING count as well: a floor that needs a name from above for its 
     aio, sync              (the ledger for programs that do not run Trio)
     load                   (what is thrown at a network, by bench and demo)
     web                    (the market over HTTP, beside a node)
+    reports   iso20022     (reports and audit trails from a node's files; messages and their exceptions queue)
     cluster
     server
     api                    (of the network only its sockets, transport/, and the certificates they need)
@@ -70,6 +71,9 @@ MAP: dict[str, frozenset[str]] = {
     "load": frozenset({"core", "primitives", "network.transport", "api", "cluster"}),
     "sim": frozenset({"core", "primitives", "ledger", "consensus", "node", "network", "storage"}),
 }
+MAP["reports"] = frozenset({"core", "primitives", "contracts", "ledger", "network.contents", "storage", "server"})
+MAP["iso20022"] = frozenset({"primitives", "ledger", "storage", "api", "cluster"})
+MAP["web"] |= {"reports", "iso20022"}
 # On top of everything; the command line also starts measurements, demonstrations and simulations.
 MAP["bench"] = MAP["demo"] = frozenset(MAP) - {"sim", "_core", "_reference", "_forms", "_forms_later"}
 MAP["cli"] = frozenset(MAP) - {"_core", "_reference", "_forms", "_forms_later"}

@@ -30,6 +30,7 @@ from p2pledger.cli import (
     positions,
     proof,
     readers,
+    reports,
     rules,
     sim,
     snapshots,
@@ -102,6 +103,7 @@ app.command(short_help="List mirrors that do not agree with their registers.", r
 )
 app.add_typer(venue.venue_app, name="venue", rich_help_panel=Heading.OVERSEE)
 app.add_typer(auditing.app, name="audit", rich_help_panel=Heading.OVERSEE)
+app.add_typer(reports.app, name="report", rich_help_panel=Heading.OVERSEE)
 
 app.add_typer(inspect.block_app, name="block", rich_help_panel=Heading.PROVE)
 app.command(short_help="Check stored data offline, from the genesis on.", rich_help_panel=Heading.PROVE)(verify.verify)

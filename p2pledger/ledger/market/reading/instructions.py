@@ -40,7 +40,15 @@ from p2pledger.primitives.statements import (
     VenueReport,
 )
 
-__all__ = ["forecast", "instruction", "instruction_list", "instruction_reasons", "instructions", "venue_report"]
+__all__ = [
+    "concerns",
+    "forecast",
+    "instruction",
+    "instruction_list",
+    "instruction_reasons",
+    "instructions",
+    "venue_report",
+]
 
 _MOST_UNSEEN: Final = 10_000
 """Most trades of others that are looked at for a page in a closed network."""
@@ -131,12 +139,12 @@ def _require_instruction(read: Reading, identifier: bytes) -> InstructionRow:
     row = read.books.row(InstructionRow, identifier)
     if row is None:
         raise NoView("unknown_instruction", f"there is no instruction {identifier.hex()}")
-    if not _concerns(read, identifier, row):
+    if not concerns(read, identifier, row):
         raise read.scope.refusal(f"instruction {identifier.hex()[:8]}")
     return foreseen(read.books, row)
 
 
-def _concerns(read: Reading, identifier: bytes, row: InstructionRow) -> bool:
+def concerns(read: Reading, identifier: bytes, row: InstructionRow) -> bool:
     """Whether one may read of a trade: who takes part in it may, and who keeps what moves in it."""
     scope, books = read.scope, read.books
     if scope.may_read_any(filter(None, (row.by, row.counterparty))):
@@ -176,7 +184,7 @@ def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes
             if unseen >= _MOST_UNSEEN and key[:2] != place:
                 return ReasonList(tuple(lines), place + b"\xff" * 30)
             place = key[:2]
-            if not _concerns(read, key, row):
+            if not concerns(read, key, row):
                 unseen += 1
                 continue
         if len(lines) == limit:

@@ -125,6 +125,14 @@ class Standing:
             return found.code
         return COUNTERPARTY_CODES.get(found.code, found.code)
 
+    @property
+    def at_fault(self) -> tuple[bytes, ...]:
+        """The accounts that are short, hold it back or have not affirmed it; none where no party is the cause."""
+        if self._row.reason is IsoReason.NMAT:
+            listed = participants_of(self._read.books, self._principal)
+            return tuple(account for account, said in listed if not said.affirmed)
+        return self._reason.because_of
+
     def sides(self) -> tuple[SideLine, ...]:
         """The code that each participant reads."""
         accounts = [account for account, _ in participants_of(self._read.books, self._principal)]

@@ -1,0 +1,1 @@
+"""ISO 20022 securities messages. ``inbox.py`` is their exceptions queue."""

@@ -1,0 +1,112 @@
+"""Settlement fails: matched instructions that the ledger tried to settle and could not. A matched pair counts once."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Final
+
+from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, require_instruction
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.instructions import concerns
+from p2pledger.ledger.market.reading.reasons import Standing
+from p2pledger.ledger.rule import require_asset
+from p2pledger.ledger.tables import NOBODY
+from p2pledger.primitives.names import AssetKind
+from p2pledger.reports.names import amount_of, party_text
+from p2pledger.reports.outcomes import Timeline, is_failing
+from p2pledger.reports.period import reading_at
+from p2pledger.server.index.past import Past
+
+__all__ = ["Fail", "FailGroup", "fails", "grouped"]
+
+_AGES: Final = ((0, "0 days"), (1, "1 day"), (4, "2-4 days"), (10, "5-10 days"))
+_NO_CAUSES: Final = (IsoReason.CANI, IsoReason.CYCL, IsoReason.FUTU, IsoReason.NONE)
+"""A wish to cancel or a released hold overwrites the reason of a fail. Its first reason counts then."""
+_OLDEST: Final = "over 10 days"
+_GROUPINGS: Final = ("total", "party", "reason", "age")
+
+
+@dataclass(frozen=True, slots=True)
+class Fail:
+    """One fail, with the last reason for which it failed. One that pays in several moneys has a line for each.
+
+    ``parties`` are at fault; none is where an order or a rule stops it. ``age`` counts business days from the
+    settlement day to its end or to the report. ``status`` is failing, settled or cancelled. ``value`` is the sum of its
+    payments; a delivery free of payment has none.
+    """
+
+    id: bytes
+    reference: str
+    status: str
+    settle_day: int
+    age: int
+    parties: tuple[str, ...]
+    reason: str
+    securities: tuple[bytes, ...]
+    value: Decimal | None
+    money: bytes
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class FailGroup:
+    """Number and value of the fails of one group in one money. ``by`` is total, party, reason or age."""
+
+    by: str
+    group: str
+    count: int
+    value: Decimal | None
+    money: bytes
+
+
+def fails(past: Past, read: Reading, after: int | None = None) -> tuple[Fail, ...]:
+    """What is failing, oldest first. With ``after``: also the fails that ended above that height."""
+    found: list[Fail] = []
+    for key, row in read.books.rows(InstructionRow):
+        may_count = is_failing(row) if row.is_open else after is not None and not 0 < row.final.height <= after
+        if not (row.is_principal and may_count and concerns(read, key, row)):
+            continue
+        timeline = Timeline(past, key, row, read.place.height)
+        if not timeline.last_failing or 0 < timeline.ended <= (after or 0):
+            continue
+        then = read if row.is_open else reading_at(past, timeline.last_failing, read.scope)
+        if require_instruction(then.books, key).reason in _NO_CAUSES:
+            then = reading_at(past, timeline.first_failing(), read.scope)
+        status = "failing" if row.is_open else "settled" if row.final.height else "cancelled"
+        found += _lines(then, key, status, past.index.time_at(timeline.ended or read.place.height) or 0)
+    return tuple(sorted(found, key=lambda fail: (-fail.age, fail.reference, fail.id)))
+
+
+def _lines(read: Reading, key: bytes, status: str, until_ms: int) -> Iterator[Fail]:
+    """``read``: a state in which it is failing."""
+    books = read.books
+    row = require_instruction(books, key)
+    standing, calendar = Standing(read, key, row), require_calendar(books, row.calendar)
+    age = sum(map(calendar.is_business_day, range(row.effective_day + 1, calendar.day_of(until_ms) + 1)))
+    parties = tuple(sorted({party_text(books, account) for account in standing.at_fault}))
+    paid: Counter[bytes] = Counter()
+    for leg in standing.legs:
+        if require_asset(books, leg.asset).kind is AssetKind.MONEY:
+            paid[leg.asset] += leg.amount
+    securities = tuple(sorted({leg.asset for leg in standing.legs} - paid.keys()))
+    common = key, row.reference, status, row.effective_day, age, parties, standing.code(NOBODY), securities
+    for money in sorted(paid) or [b""]:
+        yield Fail(*common, amount_of(paid[money], read.decimals(money)) if money else None, money, standing.sentence)
+
+
+def grouped(found: Iterable[Fail]) -> tuple[FailGroup, ...]:
+    """Totals, then by party, reason and age. Parties that are at fault together form a group, so each grouping adds up
+    to the total."""
+    groups: defaultdict[tuple[int, int, str, bytes], list[Decimal]] = defaultdict(list)
+    for fail in found:
+        age = next((each for each in _AGES if fail.age <= each[0]), (_AGES[-1][0] + 1, _OLDEST))
+        for by, group in enumerate(((0, ""), (0, ", ".join(fail.parties)), (0, fail.reason), age)):
+            groups[by, *group, fail.money].append(fail.value or Decimal(0))
+    return tuple(
+        FailGroup(_GROUPINGS[by], name, len(values), sum(values, Decimal(0)) if money else None, money)
+        for (by, _, name, money), values in sorted(groups.items())
+    )

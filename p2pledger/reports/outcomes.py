@@ -1,0 +1,44 @@
+"""When an instruction failed and when it ended. Its row forgets both; its earlier versions in the index tell."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable
+
+from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, Settlement
+from p2pledger.server.index.past import Past
+
+__all__ = ["Timeline", "is_failing"]
+
+
+def is_failing(row: InstructionRow) -> bool:
+    """Whether the last attempt to settle it failed. The ledger calls a locked one pending while an order stops it."""
+    return row.settlement is Settlement.FAILING or (row.is_locked and row.reason is IsoReason.SBLO)
+
+
+class Timeline:
+    """The heights in the life of an instruction whose row is ``row`` at ``height``. Height 0: it has not happened."""
+
+    def __init__(self, past: Past, key: bytes, row: InstructionRow, height: int) -> None:
+        self._past, self._key, self._row = past, key, row
+        self.ended = 0 if row.is_open else row.final.height or self._first(lambda then: not then.is_open, height)
+        """The block that settled, cancelled or rejected it."""
+        # Only its lock and its end take the status of a fail away.
+        looks = sorted({self.ended - 1 if self.ended else height, row.irrevocable.height - 1}, reverse=True)
+        self.last_failing = next((at for at in looks if self._holds(is_failing, at)), 0)
+        """The last block after which it was failing."""
+
+    def first_failing(self) -> int:
+        """The first block after which it was failing."""
+        unlocked = self._row.irrevocable.height - 1
+        until = unlocked if self._holds(is_failing, unlocked) else self.last_failing
+        return until and self._first(is_failing, until)
+
+    def _holds(self, test: Callable[[InstructionRow], bool], height: int) -> bool:
+        if height < self._row.entry.height:
+            return False
+        data = self._past.index.row(InstructionRow.table, self._key, height)
+        return data is not None and test(InstructionRow.decode(data))
+
+    def _first(self, test: Callable[[InstructionRow], bool], until: int) -> int:
+        return bisect_left(range(until), True, self._row.entry.height, key=lambda at: self._holds(test, at))

@@ -1,0 +1,167 @@
+"""The consolidated feed: every settled trade, whichever venue it came from.
+
+A trade is a delivery of securities against money that goes the other way. It settles in one of three ways: by an
+instruction, by transfers in one transaction, or by taking a standing offer. Where several deliveries share their
+payments (a basket), the ledger does not know the price of each, and the line has none.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from functools import cache, lru_cache, partial
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.ledger.market.dealings.offers import OfferRow
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.instructions import concerns
+from p2pledger.ledger.rule import require_asset
+from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.transactions import SignedTransaction, Transfer
+from p2pledger.reports.blocks import block_at
+from p2pledger.reports.names import amount_of, party_text
+from p2pledger.server.index.past import Past
+
+__all__ = ["Trade", "trades"]
+
+_PRICE_DECIMALS: Final = 8
+_MOST_REMEMBERED: Final = 65_536
+
+
+@dataclass(frozen=True, slots=True)
+class Trade:
+    """One settled delivery against payment. ``venue`` is empty where the parties dealt directly.
+
+    ``price`` is ``value`` for one unit, rounded to 8 decimals. ``way`` is instruction, transfer or offer. ``id`` names
+    the instruction or the transaction, and ``part`` counts its trades from 1. Only instructions have a ``trade_day``.
+    """
+
+    time_ms: int
+    height: int
+    venue: str
+    security: bytes
+    quantity: Decimal
+    price: Decimal | None
+    value: Decimal | None
+    money: bytes
+    seller: str
+    buyer: str
+    reference: str
+    trade_day: int
+    way: str
+    id: bytes
+    part: int
+
+
+def trades(
+    past: Past,
+    read: Reading,
+    after: int = 0,
+    *,
+    asset: bytes = b"",
+    venue: bytes = b"",
+    party: bytes = b"",
+    newest_first: bool = False,
+) -> Iterator[Trade]:
+    """The trades that settled above height ``after``, block by block. ``asset``: 16 bytes, or the 12 of an ISIN."""
+    books, pricing = read.books, _Pricing(read)
+    wanted_party, wanted_venue = (party_text(books, each) if each else "" for each in (party, venue))
+    settled: defaultdict[int, list[bytes]] = defaultdict(list)
+    for key, row in books.rows(InstructionRow):
+        if row.is_principal and row.final.height > after:
+            settled[row.final.height].append(key)
+    heights: Sequence[int] = sorted(settled) if venue else range(after + 1, read.place.height + 1)
+    for height in reversed(heights) if newest_first else heights:
+        # Each block reads the state at least once, so that a state with a time limit ends a long search.
+        read.version.get(InstructionRow.table, bytes(32))
+        found = [trade for key in settled.get(height, ()) for trade in pricing.of_instruction(key)]
+        if not venue:
+            found += pricing.of_transactions(past, height)
+        for trade in reversed(found) if newest_first else found:
+            is_wanted = wanted_venue in ("", trade.venue) and wanted_party in ("", trade.seller, trade.buyer)
+            if is_wanted and trade.security.startswith(asset):
+                yield trade
+
+
+class _Pricing:
+    """Pairs deliveries with their payments."""
+
+    def __init__(self, read: Reading) -> None:
+        self._read = read
+        self._asset = cache(partial(require_asset, read.books))
+        self._holder = lru_cache(_MOST_REMEMBERED)(partial(holder_of, read.books))
+        self._name = lru_cache(_MOST_REMEMBERED)(partial(party_text, read.books))
+
+    def of_instruction(self, key: bytes) -> Iterator[Trade]:
+        books = self._read.books
+        row = require_instruction(books, key)
+        if concerns(self._read, key, row):
+            venue = self._name(row.by) if row.origin is Origin.VENUE else ""
+            what = row.reference, row.trade_day, "instruction", key
+            for part, pair in enumerate(self._paired(legs_of(books, key)), 1):
+                values = *self._terms(*pair), *what, part
+                yield Trade(row.final.time_ms, row.final.height, venue, *values)
+
+    def of_transactions(self, past: Past, height: int) -> Iterator[Trade]:
+        ids, codes, _ = past.index.receipts(height)
+        if not ids:
+            return
+        block, batches = block_at(past, height)
+        before, placed = Books(past.index.at(height - 1)), dict[bytes, PlaceOffer]()
+        for index, data in enumerate(batch.transaction(at) for batch in batches for at in range(batch.count)):
+            if any(codes[4 * index : 4 * index + 2]):
+                continue
+            signed = SignedTransaction.decode(data, limit_bytes=len(data), known_id=ids[32 * index : 32 * index + 32])
+            transfers, found = [], []
+            for each in signed.transaction.operations:
+                if isinstance(each, Transfer):
+                    transfers.append(LegRow(each.source, each.target, each.asset, each.amount))
+                elif isinstance(each, PlaceOffer):
+                    placed[each.id] = each
+                elif isinstance(each, TakeOffer):
+                    offer = placed.get(each.offer) or before.row(OfferRow, each.offer)
+                    assert offer is not None, "an offer was taken that was never placed"
+                    given = LegRow(offer.by, each.by, offer.gives, offer.gives_amount * each.lots)
+                    taken = LegRow(each.by, offer.by, offer.takes, offer.takes_amount * each.lots)
+                    found += [("offer", pair) for pair in self._paired((given, taken))]
+            found += [("transfer", pair) for pair in self._paired(transfers)]
+            for part, (way, pair) in enumerate(found, 1):
+                if any(self._read.scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in pair if leg):
+                    yield Trade(block.header.time_ms, height, "", *self._terms(*pair), "", 0, way, signed.id, part)
+
+    def _paired(self, legs: Sequence[LegRow]) -> Iterator[tuple[LegRow, LegRow | None]]:
+        """Each delivery that its buyer pays for, with the payment if it is for this delivery alone."""
+        sides: defaultdict[tuple[bytes, bytes], tuple[list[LegRow], list[LegRow]]] = defaultdict(lambda: ([], []))
+        for leg in legs:
+            giver, taker = self._holder(leg.giver), self._holder(leg.taker)
+            if giver == taker:
+                continue
+            if self._asset(leg.asset).kind is AssetKind.SECURITY:
+                sides[giver, taker][0].append(leg)
+            else:
+                sides[taker, giver][1].append(leg)
+        for deliveries, payments in sides.values():
+            if len(deliveries) == len({leg.asset for leg in payments}) == 1:
+                first = payments[0]
+                yield deliveries[0], LegRow(first.giver, first.taker, first.asset, sum(leg.amount for leg in payments))
+            elif payments:
+                yield from ((delivery, None) for delivery in deliveries)
+
+    def _terms(
+        self, delivery: LegRow, payment: LegRow | None
+    ) -> tuple[bytes, Decimal, Decimal | None, Decimal | None, bytes, str, str]:
+        quantity = amount_of(delivery.amount, self._asset(delivery.asset).decimals)
+        parties = self._name(delivery.giver), self._name(delivery.taker)
+        if payment is None:
+            return delivery.asset, quantity, None, None, b"", *parties
+        value = amount_of(payment.amount, self._asset(payment.asset).decimals)
+        price = value / quantity
+        rounded = Decimal(f"{price:.{_PRICE_DECIMALS}f}")
+        return delivery.asset, quantity, price if price == rounded else rounded, value, payment.asset, *parties

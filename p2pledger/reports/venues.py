@@ -1,0 +1,82 @@
+"""How long each venue waits until it is told the outcome of an instruction: settled, or failed with a reason.
+
+Times are those of blocks, so every node reports the same. The way from the venue into the first block and from the last
+block back to it is not on the ledger, and is not counted.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache, partial
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.ledger.market.dealings.instructions import InstructionRow
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.instructions import concerns
+from p2pledger.primitives.market.instructions import Origin
+from p2pledger.reports.names import party_text
+from p2pledger.reports.outcomes import Timeline
+from p2pledger.server.index.past import Past
+
+__all__ = ["VenueTimes", "venue_times"]
+
+
+@dataclass(frozen=True, slots=True)
+class VenueTimes:
+    """A venue's instructions by their first outcome; ``waiting`` ones have none yet.
+
+    Percentiles are by nearest rank, in seconds, over those that settled or failed. ``p50_s``, ``p99_s`` and ``max_s``
+    count from entry. Those named ``due`` count from the settlement time, so they leave out the agreed wait.
+    """
+
+    venue: str
+    settled: int
+    failed: int
+    cancelled: int
+    waiting: int
+    p50_s: float | None
+    p99_s: float | None
+    max_s: float | None
+    due_p50_s: float | None
+    due_p99_s: float | None
+
+
+def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, ...]:
+    """One line for each venue, over the first outcomes above height ``after``."""
+    counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    since_entry: defaultdict[str, list[int]] = defaultdict(list)
+    since_due: defaultdict[str, list[int]] = defaultdict(list)
+    named = lru_cache(partial(party_text, read.books))
+
+    @lru_cache(4_096)
+    def calendar_at(name: str, height: int) -> CalendarRow:
+        return require_calendar(Books(past.index.at(height)), name)
+
+    for key, row in read.books.rows(InstructionRow):
+        if row.origin is not Origin.VENUE or 0 < row.final.height <= after or not concerns(read, key, row):
+            continue
+        timeline, venue = Timeline(past, key, row, read.place.height), named(row.by)
+        told = timeline.first_failing() if timeline.last_failing else timeline.ended
+        if not told:
+            counts[venue]["waiting"] += 1
+        elif told > after and not (timeline.last_failing or row.final.height):
+            counts[venue]["cancelled"] += 1
+        elif told > after:
+            counts[venue]["failed" if timeline.last_failing else "settled"] += 1
+            told_ms = past.index.time_at(told) or 0
+            due_ms = calendar_at(row.calendar, told).next_settlement_ms(row.settle_day, row.entry.time_ms)
+            since_entry[venue].append(told_ms - row.entry.time_ms)
+            since_due[venue].append(max(0, told_ms - due_ms))
+    lines = []
+    for venue, count in sorted(counts.items()):
+        entry, due = sorted(since_entry[venue]), sorted(since_due[venue])
+        times = _rank(entry, 50), _rank(entry, 99), _rank(entry, 100), _rank(due, 50), _rank(due, 99)
+        lines.append(VenueTimes(venue, count["settled"], count["failed"], count["cancelled"], count["waiting"], *times))
+    return tuple(lines)
+
+
+def _rank(ascending_ms: Sequence[int], percent: int) -> float | None:
+    return ascending_ms[(len(ascending_ms) * percent - 1) // 100] / 1_000 if ascending_ms else None
