@@ -75,7 +75,15 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.rules import FIRST_RULES
 
-__all__ = ["RULES", "SettlementForecast", "settle_due", "simulate_settlement"]
+__all__ = [
+    "RULES",
+    "LegRefused",
+    "SettlementForecast",
+    "mark_failing",
+    "mark_settled",
+    "settle_due",
+    "simulate_settlement",
+]
 
 
 class LegRefused(Refused):
@@ -83,6 +91,7 @@ class LegRefused(Refused):
 
     def __init__(self, refusal: Refused, index: int, kind: AssetKind) -> None:
         super().__init__(refusal.reason, leg_rule(index, refusal), refusal.missing)
+        self.index = index
         self.kind = kind
 
 
@@ -241,6 +250,16 @@ def settle_instruction(
         _require_opened(place, row.calendar, calendar.opening_ms(day))
         row, legs = lock_instruction(books, place, identifier, row, operation)
     _move_legs(books, place, identifier, legs, Cause.SETTLEMENT, operation)
+    mark_settled(books, place, identifier, row, legs)
+
+
+def mark_settled(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+) -> None:
+    """Makes an instruction final after its units have moved: notes market claims, leaves the queue, writes the row.
+
+    Every way of settling ends here. It never refuses.
+    """
     note_claims(books, place, identifier, row, legs)
     row = with_due(books, identifier, row, None, 0)
     final = Moment(place.height, place.time_ms)
@@ -322,12 +341,16 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
         settle_instruction(books, place, reference, row, 0)
     except Refused as refusal:
         books.back_to(mark)
-        _fail(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
+        mark_failing(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
     return row.leg_count
 
 
-def _fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> None:
-    """Writes why it could not settle, and when it is tried again; or ends it, if it will not be."""
+def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> None:
+    """Writes why an instruction could not settle and when it is tried again; or cancels it, if it has expired.
+
+    Every failed attempt of the ledger ends here. A ``LegRefused`` names the leg, and so the side, that is short. It
+    never refuses.
+    """
     reason, rule = _iso_reason(refusal), shortened(refusal.rule)
     if row.is_locked:
         if not _is_whole(books, identifier):
