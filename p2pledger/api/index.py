@@ -23,7 +23,7 @@ from p2pledger.primitives.history import EventsAnswer, IndexStatus, Moment, Outc
 from p2pledger.primitives.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.typed_times import read_day, read_time
 
-__all__ = ["Earlier", "Index", "earlier", "index_of"]
+__all__ = ["Earlier", "Index", "earlier", "index_of", "read_moment"]
 
 _PAGE: Final = min(1_000, MAX_MESSAGE_BYTES // 1_024)
 """Entries that are asked for at once; none has a kilobyte."""
@@ -64,9 +64,9 @@ class Index(Questions):
 
         A time names the last block that was not later. What is not final yet is answered by the newest block, and what
         was before the first one by that. ``register``: the one by whose calendar a day ends, 4 bytes. InvalidInput
-        ``bad_time``.
+        ``bad_time``; RequestFailed ``index_behind`` where the block is final and the index has not reached it.
         """
-        return await self._reply(Moment, "moment", *_meant(str(at)), register)
+        return await self._reply(Moment, "moment", *read_moment(str(at)), register)
 
 
 class Earlier(Index):
@@ -88,7 +88,7 @@ class Earlier(Index):
         return replace(await super().view(kind, name, *arguments), time_ms=self.of.time_ms)
 
 
-def _meant(at: str) -> tuple[str, int]:
+def read_moment(at: str) -> tuple[str, int]:
     """What a user means by ``at``: a height, a time or a day, and its number."""
     text = at.strip()
     if re.fullmatch(r"[0-9]{1,18}", text):
@@ -103,11 +103,11 @@ def _meant(at: str) -> tuple[str, int]:
 
 
 @asynccontextmanager
-async def earlier(client: Connection, at: str | int) -> AsyncIterator[Earlier]:
+async def earlier(client: Connection, at: str | int, *, register: bytes = b"") -> AsyncIterator[Earlier]:
     """Questions about the state at a height, time or day, as ``Index.moment`` reads it. Errors as of ``index_of``."""
     asking = await _opened(client, Earlier)
     try:
-        asking.of = await asking.moment(at)
+        asking.of = await asking.moment(at, register=register)
         yield asking
     finally:
         asking.hang_up()

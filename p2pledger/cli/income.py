@@ -43,7 +43,7 @@ def actions(
     from p2pledger.primitives.names import asset_id, asset_text
 
     named = asset_id(asset)
-    answer, _ = read_view(directory, node, lambda client, names: client.actions(named), at=at)
+    answer, _ = read_view(directory, node, lambda client, names: client.actions(named), at=at, asset=named)
     if as_json:
         emit_statement("actions", answer)
         return

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+import re
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.names import account_named_by
+from p2pledger.cli.names import account_named_by, known_names
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, listing, say, table
 from p2pledger.cli.views import (
@@ -14,6 +15,7 @@ from p2pledger.cli.views import (
     LookOption,
     ReaderOption,
     WhoArgument,
+    asked_at,
     emit_statement,
     read_view,
     time_of,
@@ -21,9 +23,7 @@ from p2pledger.cli.views import (
 )
 
 if TYPE_CHECKING:
-    from p2pledger.api.questions import Questions
-    from p2pledger.primitives.answers import HolderLine
-    from p2pledger.primitives.forms_text import Names
+    from p2pledger.primitives.answers import HoldersAnswer
 
 __all__ = ["holders", "investor", "look_through", "positions"]
 
@@ -88,26 +88,37 @@ def holders(
     Examples: p2pledger holders CND100000017@CSDC
               p2pledger holders CND100000017@CSDC --at 2026-03-02
     """
-    from p2pledger.cluster.remote import require_asset
+    import trio
+
+    from p2pledger.cluster.remote import Remote, decimals_of
     from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_id
 
     named = asset_id(asset)
 
-    async def ask(client: Questions, names: Names) -> tuple[int, tuple[HolderLine, ...], dict[str, Any]]:
-        require_asset(names.decimals, named)
-        behind = account_named_by(names, after) if after else b""
-        answer = await client.holders(named, after=behind, limit=limit)
-        return answer.height, answer.lines, time_of(client)
+    remote = Remote(directory)
 
-    (height, lines, time), names = read_view(directory, node, ask, reader, at)
-    decimals = names.decimals[named]
+    async def ask() -> tuple[HoldersAnswer, int, dict[bytes, str], dict[str, str]]:
+        """Asks only for the names on this page: there may be a million parties."""
+        async with remote.connect(reader, node) as client:
+            decimals = (await decimals_of(client, [named]))[named]
+            if re.fullmatch("(?:[0-9a-f]{64})?", after):
+                behind = bytes.fromhex(after)
+            else:
+                behind = account_named_by(await known_names(client, remote), after)
+            async with asked_at(client, at, named) as asked:
+                answer = await asked.holders(named, after=behind, limit=limit)
+                names = {line.account: (await asked.party(line.account)).name for line in answer.lines}
+                return answer, decimals, names, time_of(asked)
+
+    answer, decimals, names, time = trio.run(ask)
+    height, lines = answer.height, answer.lines
     more = lines[-1].account.hex() if len(lines) == limit else ""
     if as_json:
         told = [
             {
                 "account": line.account.hex(),
-                "name": names.name_of(line.account),
+                "name": names[line.account] or None,
                 "free": line.free,
                 "locked": line.locked,
             }
@@ -119,7 +130,7 @@ def holders(
     print(
         listing(
             lines,
-            ("holder", lambda line: names.name_of(line.account) or line.account.hex()),
+            ("holder", lambda line: names[line.account] or line.account.hex()),
             (">free", lambda line: amount_text(line.free, decimals)),
             (">locked", lambda line: amount_text(line.locked, decimals)),
         )
@@ -196,6 +207,7 @@ def look_through(
         ),
         reader,
         at=at,
+        asset=named,
     )
     if as_json:
         emit_statement("look_through", answer)

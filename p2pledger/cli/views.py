@@ -65,17 +65,22 @@ AtOption = Annotated[
 
 
 @asynccontextmanager
-async def asked_at(client: Client, at: str) -> AsyncIterator[Questions]:
-    """Who answers about the state at a height, time or day: the node itself about the newest one, else an index."""
+async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator[Questions]:
+    """Who answers about the state at a height, time or day: the node itself about the newest one, else an index.
+
+    A day ends by the calendar of the register of ``asset``, where the question is about one.
+    """
     if not at:
         yield client
         return
     from p2pledger.api.index import earlier
 
-    async with earlier(client, at) as past:
+    async with earlier(client, at, register=asset[12:]) as past:
         found = past.of
         if at.strip().isdecimal() and int(at) > found.height:
             say(f"height {at} is not final yet; the newest one answers")
+        if 0 < found.asked_ms < found.time_ms:
+            say(f"{at} is before the first block; that one answers")
         day = f"; the day ended at {time_text(found.asked_ms)}, by calendar {found.calendar}" if found.calendar else ""
         say(f"as it was after the block of height {found.height}, {time_text(found.time_ms)}{day}")
         yield past
@@ -95,6 +100,7 @@ def read_view(
     ask: Callable[[Questions, Names], Awaitable[_T]],
     reader: str = "",
     at: str = "",
+    asset: bytes = b"",
 ) -> tuple[_T, Names]:
     """The answer of a node, or of its index ``at`` a height, time or day, and the names of whom it is about."""
     import trio
@@ -106,7 +112,7 @@ def read_view(
     async def run() -> tuple[_T, Names]:
         async with remote.connect(reader, node) as client:
             names = await known_names(client, remote)
-            async with asked_at(client, at) as asked:
+            async with asked_at(client, at, asset) as asked:
                 return await ask(asked, names), names
 
     return trio.run(run)

@@ -7,15 +7,15 @@ from __future__ import annotations
 
 import sqlite3
 import threading
-from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from heapq import merge
-from itertools import groupby
+from itertools import count, groupby
 from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger.primitives.codec import decode_own
+from p2pledger.primitives.codec import Value, decode_own
 from p2pledger.primitives.history import BlockEntries, OutcomeLine
 from p2pledger.primitives.reasons import Reason
 from p2pledger.storage.errors import DamagedStore, StorageFailed
@@ -44,8 +44,10 @@ MOST_IN_BLOCK: Final = 1 << 24
 CACHE_KIB: Final = 32_768
 _FORGOTTEN: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE)
 """Codes in a block that say nothing of what became of the transaction elsewhere."""
-
-
+_PAGE: Final = 500
+"""Keys in one statement."""
+_ENTRIES_PAGE: Final = 32
+"""Rows of ``entries`` that are fetched at once: one may hold all movements of a block."""
 _BEHIND_ALL: Final = b"\xff" * 129
 """Behind every key, since none has more than 128 bytes."""
 _ROWS_AT: Final = """
@@ -73,6 +75,7 @@ class IndexReader:
         self._network_id = network_id
         self._reading = threading.RLock()
         """Held by whoever reads, so that nothing is thrown away under his eyes."""
+        self._sorts = count()
         self._open_to_read()
 
     def close(self) -> None:
@@ -92,15 +95,16 @@ class IndexReader:
             self._reader = sqlite3.connect(
                 f"{self.path.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None, check_same_thread=False
             )
-            self._reader.execute("PRAGMA query_only = ON")
             self._reader.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
 
     def _follow(self) -> None:
         """Goes over to the file that has taken the place of the one that is open."""
         with self._reading:
             if not self.path.exists() or self.path.stat().st_ino != self._file:
-                self._reader.close()
+                # The old file stays open until there is a new one: else that one could get its inode, and go unnoticed.
+                old = self._reader
                 self._open_to_read()
+                old.close()
 
     def _rows(self, sql: str, *values: Any) -> list[tuple[Any, ...]]:
         with self._reading, told(self.path):
@@ -229,6 +233,73 @@ class IndexReader:
         with self._reading, told(self.path):
             return self._reader.execute(_ROWS_AT, values).fetchall()
 
+    def pages(self, table: int, height: int, prefix: bytes = b"") -> Iterator[list[tuple[bytes, bytes]]]:
+        """All that ``rows`` gives, in pages of any length; several times faster where most rows have few versions.
+
+        It reads versions as they lie, and jumps over the rest of the last key of each page.
+        """
+        sql = "SELECT key, height, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? ORDER BY key, height LIMIT ?"
+        start = prefix
+        while versions := self._rows(sql, int(table), start, prefix + _BEHIND_ALL, _PAGE):
+            found, last = {key: value for key, since, value in versions if since <= height}, versions[-1][0]
+            found[last] = self.row(table, last, height)
+            yield [row for row in found.items() if row[1] is not None]
+            start = last + b"\0"
+
+    def versions(self, table: int, keys: Collection[bytes]) -> dict[bytes, list[tuple[int, bytes | None]]]:
+        """Key -> all (height, row) that it ever had, oldest first. For many keys whose rows rarely change."""
+        found: dict[bytes, list[tuple[int, bytes | None]]] = {}
+        ordered = sorted(keys)
+        for start in range(0, len(ordered), _PAGE):
+            some = ordered[start : start + _PAGE]
+            marks = ",".join("?" * len(some))
+            sql = f"SELECT key, height, value FROM rows WHERE tbl = ? AND key IN ({marks}) ORDER BY key, height"
+            # sqlite3 binds a bytearray at once, and looks for an adapter for each bytes.
+            for key, height, value in self._rows(sql, int(table), *map(bytearray, some)):
+                found.setdefault(key, []).append((height, value))
+        return found
+
+    def rows_between(
+        self, table: int, first: int, last: int, prefix: bytes = b""
+    ) -> Iterator[tuple[int, bytes, bytes | None]]:
+        """(height, key, row) of all changes below a prefix from one height to another, by height and key."""
+        return self._sorted(
+            "SELECT height, key, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? AND height BETWEEN ? AND ?",
+            (int(table), prefix, prefix + _BEHIND_ALL, first, last),
+            "SELECT height, key, value FROM {sorted}",
+            _PAGE,
+        )
+
+    def entries_between(
+        self, first: int, last: int, accounts: Collection[bytes] | None = None
+    ) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
+        """(height, account, entries) from one height to another, by height and account; of some accounts or of all."""
+        among = "" if accounts is None else f" AND account IN ({','.join('?' * len(accounts))})"
+        found = self._sorted(
+            f"SELECT height, account FROM entries WHERE height BETWEEN ? AND ?{among}",
+            (first, last, *(accounts or ())),
+            "SELECT height, account, data FROM {sorted} CROSS JOIN entries USING (account, height)",
+            _ENTRIES_PAGE,
+        )
+        return ((height, account, decode_own(data, what="entries of the index")) for height, account, data in found)
+
+    def _sorted(self, select: str, values: Sequence[Any], fetch: str, page: int) -> Iterator[Any]:
+        """Sorts what ``select`` finds into a temporary table on disk, and fetches that page by page.
+
+        No read stays open between pages, so a slow consumer does not make the write-ahead log grow.
+        """
+        name = f"sorted_{next(self._sorts)}"
+        self._rows(f"CREATE TEMP TABLE {name} AS {select} ORDER BY 1, 2", *values)
+        try:
+            sql = f"{fetch.format(sorted=name)} WHERE {name}.rowid > ? ORDER BY {name}.rowid LIMIT {page}"
+            done = 0
+            while rows := self._rows(sql, done):
+                yield from rows
+                done += len(rows)
+        finally:
+            with suppress(StorageFailed):  # A reader that was closed has dropped it.
+                self._rows(f"DROP TABLE {name}")
+
     def at(self, height: int) -> PastState:
         """The state as the block of this height left it, without table REPLAY."""
         return PastState(self, height)
@@ -242,7 +313,7 @@ def unfit(path: Path, network_id: bytes) -> str:
     if not path.exists():
         return ""
     try:
-        with told(path), closing(sqlite3.connect(path)) as probe:
+        with told(path), closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=rw", uri=True)) as probe:
             [application_id] = probe.execute("PRAGMA application_id").fetchone()
             [version] = probe.execute("PRAGMA user_version").fetchone()
             if (application_id, version) != (APPLICATION_ID, INDEX_FORMAT):

@@ -50,7 +50,7 @@ def with_at(command: Any, name: str = "") -> Iterator[str]:
     """The names of all commands that take ``--at``."""
     for part, inner in getattr(command, "commands", {}).items():
         yield from with_at(inner, f"{name} {part}".strip())
-    if any("--at" in parameter.opts for parameter in command.params):
+    if any(parameter.opts == ["--at"] for parameter in command.params):
         yield name
 
 
@@ -104,7 +104,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     [
         ("999999", 0, "height 999999 is not final yet; the newest one answers"),
         ("0", 0, "after the block of height 0"),
-        ("1999-12-31", 0, "after the block of height 0"),
+        ("1999-12-31", 0, "before the first block; that one answers"),
         ("soon", 2, "'soon' is no height and no time"),
         ("2026-03-02 17:00", 2, "lacks its offset from UTC"),
         ("01/02/2026", 2, "write the year first"),
@@ -142,3 +142,9 @@ def test_a_day_ends_by_the_calendar_of_the_register(p2pledger: Command) -> None:
         done = p2pledger("holders", BOND, "--at", days[0], "--directory", cluster.directory)
         assert "1,000,001" in done.data
         assert f"the day ended at {days[0]} 15:59:59 UTC, by calendar SHANGHAI" in done.talk
+        ledger.market.set_calendar(
+            by="CCDC", name="LONDON", utc_offset="+00:00", weekend="", holidays="", opening_minute="09:00",
+            cut_off_minute="17:00", settlement_minute="14:00", late="refuse",
+        ).check()  # fmt: skip
+        for command in ("holders", "actions"):
+            assert "by calendar SHANGHAI" in p2pledger(command, BOND, "--at", days[0], "-d", cluster.directory).talk

@@ -12,12 +12,15 @@ from typing import Final
 from p2pledger.ledger.books import Readable
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.market.reading import views
+from p2pledger.ledger.market.reading.days import calendar_of, close_of
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.rules_in_force import rules_after
 from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.codec import Value
+from p2pledger.primitives.dates import day_of_text
 from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.history import Moment
 from p2pledger.server.config import INDEX_FOLDER, load_genesis, load_keypair
 from p2pledger.storage.finals import Finals
 from p2pledger.storage.index_reader import IndexReader
@@ -26,6 +29,7 @@ __all__ = ["NotKept", "Past"]
 
 _NO_KEY: Final = bytes(32)
 """Of readers who show none."""
+_LAST_DAY: Final = day_of_text("9999-12-31")
 
 
 class NotKept(Exception):
@@ -60,7 +64,11 @@ class Past:
         """Of the node of this directory, for another process. StorageFailed ``no_index`` where it has none."""
         genesis, key = load_genesis(directory), load_keypair(directory).public_key
         index = IndexReader(directory / INDEX_FOLDER, genesis.network_id)
-        return cls(genesis, key, Finals(directory, genesis.network_id, key), index)
+        try:
+            return cls(genesis, key, Finals(directory, genesis.network_id, key), index)
+        except BaseException:
+            index.close()
+            raise
 
     def close(self) -> None:
         self.index.close()
@@ -72,6 +80,25 @@ class Past:
         if height < 0:
             raise NotKept(0, "the network is younger than that; its first block has height 0")
         return height
+
+    def moment(self, kind: str, number: int, register: bytes = b"", *, final: int) -> Moment:
+        """The block that answers for a ``height``, a ``time`` in ms or the end of a ``day`` of a register.
+
+        The newest block answers for what is not final yet, and the first one for what was before it. NotKept where the
+        right block is final but the index has not reached it: an earlier one would be a wrong answer. ``final``
+        is the node's final height when the question came.
+        """
+        index, newest = self.index, self.index.height
+        asked_ms, calendar = 0 if kind == "height" else number, ""
+        if kind == "day":
+            row = calendar_of(self._newest(), register)
+            asked_ms, calendar = close_of(row, min(number, _LAST_DAY)), row.name
+        height = min(newest, number if kind == "height" else max(0, index.height_at(asked_ms)))
+        if height == newest < final:
+            above = Block.decode(self.finals.block(newest + 1)).header
+            if number > newest if kind == "height" else asked_ms >= above.time_ms:
+                raise NotKept(newest, f"the index has reached height {newest} of {final}, and that block is above it")
+        return Moment(height, index.block_at(height) or b"", index.time_at(height) or 0, asked_ms, calendar)
 
     def reader(self, key: bytes = _NO_KEY, session: str = "") -> Reader:
         """What may be told to a key, in a session of this name."""

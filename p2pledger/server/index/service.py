@@ -21,7 +21,6 @@ import trio
 
 from p2pledger.ledger.books import Readable, validators_in_force
 from p2pledger.ledger.market.reading.access import NoView
-from p2pledger.ledger.market.reading.days import calendar_of, close_of
 from p2pledger.ledger.market.reading.readers import NotEntitled
 from p2pledger.network.admission import Admission
 from p2pledger.network.effects import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
@@ -149,16 +148,16 @@ class Service:
             self._send(session, Answer(message.request, "busy", (sentence,)).encode())
             return
         self._open[session] += 1
-        self._nursery.start_soon(self._answer, session, message)
+        self._nursery.start_soon(self._answer, session, self._clients[session], message)
 
-    async def _answer(self, session: int, query: Query) -> None:
+    async def _answer(self, session: int, reader: Identity, query: Query) -> None:
         try:
             kind = _KINDS.get(query.kind)
             if kind is None:
                 known = ", ".join(_KINDS)
                 raise _NoAnswer("unknown_query", f"the index knows no query {query.kind!r}; known are: {known}")
             count, respond = kind
-            reply = await respond(self, self._clients[session], Fields(query.arguments, what=query.kind, count=count))
+            reply = await respond(self, reader, Fields(query.arguments, what=query.kind, count=count))
             answer = Answer(query.request, "", reply.values() if isinstance(reply, Reply) else reply)
         except _NoAnswer as refusal:
             answer = Answer(query.request, refusal.code, (refusal.sentence,))
@@ -188,21 +187,14 @@ class Service:
 
     async def _moment(self, reader: Identity, fields: Fields) -> Moment:
         kind, number = fields.text("kind", most=8), fields.integer("number", most=2**62)
-        register, index = fields.binary("register", most=4), self._index
-        asked_ms, calendar = 0, ""
-        if kind == "height":
-            await self._reach(number)
-            height = min(number, index.height)
-        elif kind in ("time", "day"):
-            await self._reach(self._finals.newest())
-            asked_ms = number
-            if kind == "day":
-                row = calendar_of(self._follower.version, register)
-                asked_ms, calendar = close_of(row, number), row.name
-            height = max(0, index.height_at(asked_ms))
-        else:
+        register, final = fields.binary("register", most=4), self._finals.newest()
+        if kind not in ("height", "time", "day"):
             raise PeerFault(f"a moment is a height, a time or a day, and not {kind!r}", code="malformed")
-        return Moment(height, index.block_at(height) or b"", index.time_at(height) or 0, asked_ms, calendar)
+        await self._reach(number if kind == "height" else final)
+        try:
+            return self._past.moment(kind, number, register, final=final)
+        except NotKept as error:
+            raise _NoAnswer("index_behind", f"{error}: ask again when it has caught up") from None
 
     async def _reach(self, height: int) -> None:
         """Gives the index some time to come to a height that is final, or may be any moment."""
