@@ -9,11 +9,13 @@ import typer
 from p2pledger import __version__
 from p2pledger.cli import (
     agreements,
+    audit_rules,
     auditing,
     bench,
     certificate,
     cluster,
     contract,
+    data,
     demo,
     drafts,
     faults,
@@ -66,6 +68,10 @@ cluster.app.command()(snapshots.snapshot)
 cluster.app.command()(snapshots.restore)
 cluster.app.add_typer(faults.app, name="fault")
 cluster.app.command()(follow.index)
+auditing.app.command()(audit_rules.rules)
+auditing.app.command()(audit_rules.check)
+auditing.app.command()(audit_rules.exceptions)
+auditing.app.command()(audit_rules.acknowledge)
 
 app.command(short_help="Trade on a cluster of its own, and judge it.", rich_help_panel=Heading.START)(demo.demo)
 app.add_typer(cluster.app, name="cluster", rich_help_panel=Heading.START)
@@ -94,6 +100,8 @@ app.command(short_help="List what an asset pays to its holders.", rich_help_pane
 app.command(short_help="Show what a party is due.", rich_help_panel=Heading.HOLD)(income.income)
 app.command(short_help="Add up what a party's contracts pay.", rich_help_panel=Heading.HOLD)(agreements.portfolio)
 app.command(short_help="Print what happens to an account, as it happens.", rich_help_panel=Heading.HOLD)(follow.follow)
+app.command(short_help="Write tables as Parquet, CSV or JSON Lines.", rich_help_panel=Heading.HOLD)(data.export)
+app.command(short_help="Query the ledger in SQL.", rich_help_panel=Heading.HOLD)(data.sql)
 app.add_typer(money.money_app, name="money", rich_help_panel=Heading.HOLD)
 
 app.add_typer(permissions.permissions_app, name="permissions", rich_help_panel=Heading.OVERSEE)

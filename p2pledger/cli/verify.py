@@ -22,9 +22,12 @@ def verify(
     ] = None,
     genesis_hash: Annotated[
         str,
-        typer.Option("--genesis-hash", metavar="HEX", help="The network's, for --certificate; else the directory's."),
+        typer.Option("--genesis-hash", metavar="HEX", help="The network's, for files; else the directory's."),
     ] = "",
     as_json: JsonOption = False,
+    export: Annotated[
+        Path | None, typer.Option("--export", metavar="FOLDER", help="Check what export wrote instead of stores.")
+    ] = None,
 ) -> None:
     """Check stored data offline: checksums, linkage, certificates, signatures, and all blocks executed again.
 
@@ -35,6 +38,13 @@ def verify(
     from p2pledger.cluster.consortium import load_genesis, node_directory, suggestion
     from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
+    if export is not None:
+        from p2pledger.cli.verify_export import check_export
+
+        if certificate is not None or node:
+            raise InvalidInput("--export goes with neither a node nor --certificate", code="usage")
+        check_export(export, known_hash(genesis_hash, directory), as_json=as_json)
+        return
     if certificate is not None:
         from p2pledger.cli.certificate import check_file
 

@@ -22,7 +22,7 @@ from p2pledger.primitives.messages import Query
 from p2pledger.primitives.parameters import limits_of
 from p2pledger.primitives.transactions import SignedTransaction
 
-__all__ = ["concerns", "transactions_told"]
+__all__ = ["concerns", "named_together", "transactions_told"]
 
 _MOST_NAMED: Final = 4_096
 _PAGE_BYTES: Final = 524_288
@@ -88,12 +88,12 @@ def concerns(reader: Reader, data: bytes) -> bool:
     return any(
         reader.may_read_any(accounts, asset)
         for operation in signed.transaction.operations
-        for accounts, assets in _named_together(operation.form, operation)
+        for accounts, assets in named_together(operation.form, operation)
         for asset in assets or (None,)
     )
 
 
-def _named_together(form: Form, record: Any) -> Iterator[tuple[list[bytes], list[bytes]]]:
+def named_together(form: Form, record: Any) -> Iterator[tuple[list[bytes], list[bytes]]]:
     """Accounts and assets that stand side by side in a record; then those in each record within it, such as a leg."""
     named = [(item, getattr(record, item.name)) for item in form]
     yield (
@@ -105,4 +105,4 @@ def _named_together(form: Form, record: Any) -> Iterator[tuple[list[bytes], list
             yield list(values), []
         elif isinstance(item, ListOf) and isinstance(item.item, Record):
             for value in values:
-                yield from _named_together(item.item.form, value)
+                yield from named_together(item.item.form, value)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from p2pledger.storage.database import CHAIN, Connection
 from p2pledger.storage.errors import StorageFailed
-from p2pledger.storage.tables import BATCHES, BLOCKS, FINALS
+from p2pledger.storage.tables import BATCHES, BLOCKS, CERTIFICATES, FINALS
 
 __all__ = ["Finals"]
 
@@ -38,6 +38,11 @@ class Finals:
         """The height of a final block, by its identifier; None where no final block has it."""
         row = self._chain.row(FINALS.select + "WHERE block = ?", (block,))
         return None if row is None else FINALS.open(row)[0]
+
+    def certificate(self, kind: int, block: bytes) -> bytes | None:
+        """The certificate of this kind (``VoteKind``) for a block; None where none is stored."""
+        row = self._chain.row(CERTIFICATES.select + "WHERE block = ? AND kind = ? LIMIT 1", (block, int(kind)))
+        return None if row is None else CERTIFICATES.open(row)[4]
 
     def block(self, height: int) -> bytes:
         """The bytes of the final block of a height, which must be there."""

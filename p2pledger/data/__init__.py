@@ -1,0 +1,13 @@
+"""The index of a node as tables that people can read (docs/data.md). All of it runs beside the node, not in it.
+
+columns.py      every column: its name, type and meaning
+source.py       which part of the ledger is read, and for whom
+tables.py       the tables, and how their rows follow from the index
+movements.py    the movements of a block in one list
+formats.py      Parquet, CSV and JSON Lines; arrow.py has what needs pyarrow
+export.py       tables as files of 1,000 blocks
+checking.py     files against the exported blocks; register_proofs.py proves a register without them
+sql.py          queries under limits; sql_worker.py is the process that runs them
+rules.py        audit rules: named queries, of which rules.toml has the built-in ones
+exceptions.py   what the rules found, and who acknowledged it
+"""

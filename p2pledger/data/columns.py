@@ -1,0 +1,135 @@
+"""Every column of every table. A name has one type and one meaning, wherever it stands."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum
+from typing import Any, Final, TypeAlias
+
+__all__ = ["COLUMNS", "SCHEMA_VERSION", "Column", "Kind", "Row", "decimal_text"]
+
+SCHEMA_VERSION: Final = 1
+"""Grows whenever a table gains, loses or changes a column."""
+
+Row: TypeAlias = tuple[Any, ...]
+"""A value for each column, or None. Amounts are decimal texts, times are ms since 1970, and days count from then."""
+
+
+class Kind(Enum):
+    """The types, by their names in SQL."""
+
+    INTEGER = "BIGINT"
+    TEXT = "VARCHAR"
+    AMOUNT = "DECIMAL(38,18)"
+    """Holds every amount: the ledger counts up to 2^64 smallest units, with up to 18 decimals."""
+    TIME = "TIMESTAMPTZ"
+    DAY = "DATE"
+    FLAG = "BOOLEAN"
+
+
+@dataclass(frozen=True, slots=True)
+class Column:
+    name: str
+    kind: Kind
+    meaning: str = ""
+
+
+def decimal_text(units: int, decimals: int) -> str:
+    """Smallest units as an amount, such as ``-5012.50``."""
+    if not decimals:
+        return str(units)
+    digits = str(units).zfill(decimals + 1 + (units < 0))
+    return f"{digits[:-decimals]}.{digits[-decimals:]}"
+
+
+_MEANINGS: Final = {
+    Kind.INTEGER: {
+        "height": "of the block that the row is about",
+        "transaction_index": "the place of the transaction in its block, from 0; null for work that fell due",
+        "leg_index": "the place of the leg in its instruction, from 0",
+        "transaction_count": "transactions in the block",
+        "refused_count": "those of them that were refused",
+        "leg_count": "legs of the instruction",
+        "decimals": "of the asset's amounts",
+        "epoch": "of the validators",
+        "rules_version": "by which the block was executed",
+        "schema_version": "of these tables",
+    },
+    Kind.TEXT: {
+        "network_id": "of the network",
+        "block_id": "the hash of the block",
+        "parent_id": "the hash of the block below",
+        "parent_state_root": "the state root after the block below",
+        "proposer": "the node key of the validator that made the block",
+        "record": "genesis, batch, block or finalisation",
+        "data": "the bytes of the record, in hexadecimal",
+        "transaction_id": "the hash of the transaction",
+        "operations": "the names of its operations, each once, with commas between",
+        "signers": "the public keys that signed it, with commas between",
+        "outcome": "ok, or why it was refused",
+        "rule": "the rule of the ledger that stood in the way",
+        "asset": "INSTRUMENT@REGISTER",
+        "account": "64 hexadecimal digits",
+        "party": "the name of the party that owned the account at this height",
+        "from_account": "that gives; null where units are issued or arrive from another register",
+        "from_party": "the name of its owner",
+        "from_bucket": "that the units leave",
+        "from_held_for": "the controller, instruction, offer or the like that they were set aside for",
+        "to_account": "that takes; null where units are redeemed or leave for another register",
+        "to_party": "the name of its owner",
+        "to_bucket": "that the units enter",
+        "to_held_for": "the controller, instruction, offer or the like that they are set aside for",
+        "bucket": "in which the units lie",
+        "held_for": "the controller, instruction, offer or the like that they are set aside for",
+        "cause": "why the units moved",
+        "operation": "that moved them; null for work that fell due",
+        "instruction_id": "the identifier of the instruction",
+        "pair_id": "the instruction that it was matched with",
+        "reference": "the instructing party's own text",
+        "origin": "the kind of party that instructed",
+        "counterparty_account": "the other side of the trade",
+        "counterparty": "the name of its owner",
+        "processing": "the processing status",
+        "matching": "the matching status",
+        "settlement": "the settlement status",
+        "reason": "the ISO 20022 reason code, as the ledger stores it",
+        "asset_kind": "security or money",
+        "asset_name": "as the issuer gave it",
+        "roles": "of the party, with commas between",
+        "lei": "the party's legal entity identifier",
+        "country": "of the party",
+        "order_id": "the identifier of the order of authority",
+        "power": "what the order does",
+        "order_status": "whether it stands, or how it ended",
+        "authority": "the party that made the order",
+        "approver": "the party that approved it",
+    },
+    Kind.AMOUNT: {
+        "amount": "of the asset",
+        "free": "what the account can use",
+        "encumbered": "what lies in all other buckets",
+        "total": "free and encumbered together",
+        "change": "of the total, by this block",
+        "issued": "in this register, since the beginning",
+        "redeemed": "in this register, since the beginning",
+        "outstanding": "issued less redeemed, with what came from and left for other registers",
+    },
+    Kind.TIME: {
+        "time": "of that block, UTC",
+        "entered_time": "when it was entered",
+        "irrevocable_time": "when it was locked",
+        "settled_time": "when it became final",
+        "ended_time": "when it ended",
+    },
+    Kind.DAY: {
+        "trade_day": "as instructed",
+        "settlement_day": "as instructed",
+    },
+    Kind.FLAG: {
+        "is_principal": "false for one of two matched instructions: count a trade where it is true",
+    },
+}
+COLUMNS: Final[Mapping[str, Column]] = {
+    name: Column(name, kind, meaning) for kind, meanings in _MEANINGS.items() for name, meaning in meanings.items()
+}

@@ -1,0 +1,16 @@
+"""The packages of the extra ``data``, which not everybody has installed."""
+
+from __future__ import annotations
+
+from importlib.util import find_spec
+
+from p2pledger.primitives.errors import InvalidInput
+
+__all__ = ["require_packages"]
+
+
+def require_packages(what: str, *packages: str) -> None:
+    """InvalidInput ``missing_extra`` unless they are installed."""
+    if missing := [name for name in packages if find_spec(name) is None]:
+        hint = "Run pip install '.[data]' in the clone. Exports with --format csv or jsonl work without it"
+        raise InvalidInput(f"{what} needs {' and '.join(missing)}", hint=hint, code="missing_extra")

@@ -1,0 +1,394 @@
+"""The tables, and how their rows follow from the index. Files and SQL both get them from here.
+
+A *history table* has rows for the selected blocks, in the order of their heights. A *state table* says what was so
+after the last of them. Rows come page by page: no table is ever in memory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cache
+from itertools import chain, groupby
+from operator import itemgetter
+from typing import Final
+
+from p2pledger import core
+from p2pledger.data.columns import COLUMNS, SCHEMA_VERSION, Column, Row, decimal_text
+from p2pledger.data.movements import merged
+from p2pledger.data.source import Owners, Source, pages
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.ledger.market.conditions.orders import OrderRow
+from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow, legs_of, participants_of
+from p2pledger.ledger.market.holdings.buckets import Encumbrance
+from p2pledger.ledger.queries import rows
+from p2pledger.ledger.tables import Asset, Holding, Lock, Party, Table
+from p2pledger.network.contents import concerns, named_together
+from p2pledger.primitives.codec import decode_own
+from p2pledger.primitives.dates import day_of_text
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.forms import operation_name
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.parameters import limits_of
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.transactions import OPERATIONS, SignedTransaction
+from p2pledger.primitives.votes import VoteKind
+
+__all__ = ["TABLES", "DataTable", "table_named"]
+
+_BUCKETS: Final = {int(bucket): bucket.name.lower() for bucket in Bucket}
+_OPERATIONS: Final = {code: operation_name(kind) for code, kind in OPERATIONS.items()}
+_NOTHING: Final = Holding().encode()
+_LAST_DAY: Final = day_of_text("9999-12-31")
+
+
+@dataclass(frozen=True, slots=True)
+class DataTable:
+    """``read`` yields the height and the columns of ``own``. ``page``: rows that may be in memory at once."""
+
+    name: str
+    row: str
+    own: str
+    read: Callable[[Source], Iterator[Row]]
+    is_history: bool = True
+    page: int = 16_384
+
+    @property
+    def columns(self) -> tuple[Column, ...]:
+        return tuple(COLUMNS[name] for name in ("height", "time", *self.own.split(), "network_id", "schema_version"))
+
+    def rows(self, source: Source) -> Iterator[Row]:
+        network, time_at = source.past.genesis.network_id.hex(), source.time_at
+        return ((row[0], time_at(row[0]), *row[1:], network, SCHEMA_VERSION) for row in self.read(source))
+
+
+def table_named(name: str) -> DataTable:
+    """InvalidInput ``unknown_table``, with the nearest name."""
+    if name not in TABLES:
+        raise InvalidInput(f"there is no table {name!r}", hint=suggestion(name, list(TABLES)), code="unknown_table")
+    return TABLES[name]
+
+
+# --- the chain --------------------------------------------------------------------------------------------------------
+
+
+def _blocks(source: Source) -> Iterator[Row]:
+    for height in source.heights:
+        header = source.block(height).header
+        outcomes = _outcomes(source.index.receipts(height)[1])
+        # In a closed network the receipts of a block go to those who may read everything.
+        counts = (None, None) if source.scope else (len(outcomes), len(outcomes) - outcomes.count(Reason.OK))
+        hashes = header.id, header.parent, header.parent_state_root, header.proposer
+        yield height, *map(bytes.hex, hashes), header.epoch, header.protocol_version, *counts
+
+
+def _outcomes(codes: bytes) -> list[int]:
+    return [int.from_bytes(codes[at : at + 2], "big") for at in range(0, len(codes), 4)]
+
+
+def _ledger(source: Source) -> Iterator[Row]:
+    if source.scope:
+        raise InvalidInput(str(source.scope.refusal("the whole ledger")), code="not_entitled")
+    if not source.is_whole:
+        why = "it holds whole blocks, with everybody's transactions"
+        raise InvalidInput("the table ledger cannot be filtered", why=why, code="usage")
+    finals = source.past.finals
+    for height in source.heights:
+        if not height:
+            yield 0, "genesis", source.past.genesis.encode().hex()
+            continue
+        block = source.block(height)
+        for digest in block.digests:
+            yield height, "batch", finals.batch(digest).hex()
+        yield height, "block", block.encode().hex()
+        if finalisation := finals.certificate(VoteKind.FINALISE, block.id):
+            yield height, "finalisation", finalisation.hex()
+
+
+def _transactions(source: Source) -> Iterator[Row]:
+    genesis = source.past.genesis
+    limits = limits_of(genesis.parameters)
+    for height in source.heights:
+        ids, codes, rules = source.index.receipts(height)
+        if not ids:
+            continue
+        stored = map(source.past.finals.batch, source.block(height).digests)
+        batches = (core.scan_batch(batch, genesis.network_id, limits) for batch in stored)
+        encoded = (batch.transaction(at) for batch in batches for at in range(batch.count))
+        found = [
+            (index, SignedTransaction.decode(data, limit_bytes=len(data)))
+            for index, data in enumerate(encoded)
+            if source.scope is None or concerns(source.scope, data)
+        ]
+        owners, outcomes = Owners(source, (signed.transaction.fee_payer for _, signed in found)), _outcomes(codes)
+        for index, signed in found:
+            payer, operations = signed.transaction.fee_payer, signed.transaction.operations
+            if not source.is_whole:
+                named = [pair for each in operations for pair in named_together(each.form, each)]
+                if not source.selects(
+                    height, chain(*map(itemgetter(1), named)), chain([payer], *map(itemgetter(0), named))
+                ):
+                    continue
+            yield (
+                height, index, ids[32 * index : 32 * index + 32].hex(), payer.hex(), owners.name(payer, height),
+                ",".join(dict.fromkeys([_OPERATIONS[each.code] for each in operations])),
+                ",".join(map(bytes.hex, signed.signers)), Reason(outcomes[index]).title, rules.get(index) or None,
+            )  # fmt: skip
+
+
+# --- units ------------------------------------------------------------------------------------------------------------
+
+
+def _movements(source: Source) -> Iterator[Row]:
+    selection = source.selection
+    entries = source.index.entries_between(selection.first, selection.last, source.accounts or None)
+    for height, of_block in groupby(entries, itemgetter(0)):
+        found = merged((account, own) for _, account, own in of_block if source.is_of_party(height, account))
+        found = [moved for moved in found if source.shows(height, moved.asset, moved.source, moved.target)]
+        ids = source.index.receipts(height)[0]
+        owners = Owners(source, (side for moved in found for side in (moved.source, moved.target)))
+        for moved in found:
+            (asset, decimals), index = source.asset(moved.asset), moved.number - 1
+            yield (
+                height, *((index, ids[32 * index : 32 * index + 32].hex()) if moved.number else (None, None)),
+                asset, decimal_text(moved.amount, decimals),
+                *_side(owners, height, moved.asset, moved.source, moved.source_bucket, moved.source_reference),
+                *_side(owners, height, moved.asset, moved.target, moved.target_bucket, moved.target_reference),
+                moved.cause, _OPERATIONS.get(moved.operation),
+            )  # fmt: skip
+
+
+def _side(owners: Owners, height: int, asset: bytes, account: bytes, bucket: int, held_for: bytes) -> Row:
+    if not account:
+        return None, None, None, None
+    return account.hex(), owners.name(account, height, asset), _BUCKETS[bucket], held_for.hex() or None
+
+
+def _holdings(source: Source) -> Iterator[Row]:
+    selection = source.selection
+    changes = source.index.rows_between(Table.HOLDINGS, selection.first, selection.last, selection.asset)
+    for page in pages(change for change in changes if source.shows(change[0], change[1][:16], change[1][16:])):
+        owners = Owners(source, (key[16:] for _, key, _ in page))
+        for height, key, data in page:
+            change = _total(data) - _total(source.index.row(Table.HOLDINGS, key, height - 1))
+            yield *_held(source, owners, height, key, data), decimal_text(change, source.asset(key[:16])[1])
+
+
+def _register(source: Source) -> Iterator[Row]:
+    height = source.selection.last
+    for page in source.index.pages(Table.HOLDINGS, height, source.selection.asset):
+        if source.scope or source.selection.party:
+            page = [(key, data) for key, data in page if source.shows(height, key[:16], key[16:])]
+        owners = Owners(source, [key[16:] for key, _ in page])
+        yield from [_held(source, owners, height, key, data) for key, data in page]
+
+
+def _total(holding: bytes | None) -> int:
+    return 0 if holding is None else Holding.decode(holding).total
+
+
+def _held(source: Source, owners: Owners, height: int, key: bytes, holding: bytes | None) -> Row:
+    """It runs a million times for a register, so it makes no ``Holding`` and no text twice."""
+    asset, account = key[:16], key[16:]
+    name, decimals = source.asset(asset)
+    _, free, locked = decode_own(holding or _NOTHING, what="a holding")
+    text = decimal_text(free, decimals)
+    rest, total = (
+        (decimal_text(locked, decimals), decimal_text(free + locked, decimals)) if locked else (_zero(decimals), text)
+    )
+    return height, name, account.hex(), owners.name(account, height, asset), text, rest, total
+
+
+@cache
+def _zero(decimals: int) -> str:
+    return decimal_text(0, decimals)
+
+
+def _encumbrances(source: Source) -> Iterator[Row]:
+    prefix, height = source.selection.asset, source.selection.last
+    locks = ((key, Bucket.LOCKED, row.amount) for key, row in source.books.rows(Lock, prefix))
+    others = ((key, row.bucket, row.amount) for key, row in source.books.rows(Encumbrance, prefix))
+    for page in pages(each for each in chain(locks, others) if source.shows(height, each[0][:16], each[0][16:48])):
+        owners = Owners(source, (key[16:48] for key, _, _ in page))
+        for key, bucket, amount in page:
+            asset, decimals = source.asset(key[:16])
+            spot = _side(owners, height, key[:16], key[16:48], bucket, key[48:])
+            yield height, asset, *spot, decimal_text(amount, decimals)
+
+
+# --- instructions -----------------------------------------------------------------------------------------------------
+
+
+def _instructions(source: Source) -> Iterator[Row]:
+    changes = source.index.rows_between(Table.INSTRUCTIONS, source.selection.first, source.selection.last)
+    return _instructed(source, changes)
+
+
+def _latest_instructions(source: Source) -> Iterator[Row]:
+    return _instructed(source, ((source.selection.last, *row) for row in rows(source.state, Table.INSTRUCTIONS)))
+
+
+def _instructed(source: Source, found: Iterable[tuple[int, bytes, bytes | None]]) -> Iterator[Row]:
+    shown = (
+        (height, key, InstructionRow.decode(data))
+        for height, key, data in found
+        if data and _shows_instruction(source, height, key)
+    )
+    for page in pages(shown):
+        owners = Owners(source, (side for _, _, row in page for side in (row.by, row.counterparty)))
+        for height, key, row in page:
+            yield (
+                height, key.hex(), row.reference, row.by.hex(), owners.name(row.by, height),
+                row.counterparty.hex() or None, owners.name(row.counterparty, height),
+                *(status.name.lower() for status in (row.origin, row.processing, row.matched, row.settlement)),
+                row.reason.value or None, row.rule or None,
+                *(day if day <= _LAST_DAY else None for day in (row.trade_day, row.settle_day)),
+                *(moment.time_ms or None for moment in (row.entry, row.irrevocable, row.final)),
+                row.leg_count, row.pair.hex() or None, row.is_principal,
+            )  # fmt: skip
+
+
+def _shows_instruction(source: Source, height: int, identifier: bytes) -> bool:
+    """A trade is shown whole, with its money, to whoever takes part in it or keeps what moves in it."""
+    if source.is_whole:
+        return True
+    books = Books(source.index.at(height))
+    row, legs = books.row(InstructionRow, identifier), legs_of(books, identifier)
+    assert row is not None, "a leg has an instruction"
+    parties = [*filter(None, (row.by, row.counterparty)), *(each for each, _ in participants_of(books, identifier))]
+    if not source.selects(
+        height, (leg.asset for leg in legs), chain(parties, *((leg.giver, leg.taker) for leg in legs))
+    ):
+        return False
+    if source.scope is None or source.scope.may_read_any(parties):
+        return True
+    return any(source.scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in legs)
+
+
+def _legs(source: Source) -> Iterator[Row]:
+    changes = source.index.rows_between(Table.LEGS, source.selection.first, source.selection.last)
+    shown = (
+        (height, key, LegRow.decode(data))
+        for (height, identifier), legs in groupby(changes, lambda change: (change[0], change[1][:32]))
+        if _shows_instruction(source, height, identifier)
+        for _, key, data in legs
+        if data
+    )
+    for page in pages(shown):
+        owners = Owners(source, (side for _, _, leg in page for side in (leg.giver, leg.taker)))
+        for height, key, leg in page:
+            asset, decimals = source.asset(leg.asset)
+            yield (
+                height, key[:32].hex(), int.from_bytes(key[32:], "big"), asset, decimal_text(leg.amount, decimals),
+                leg.giver.hex(), owners.name(leg.giver, height), leg.taker.hex(), owners.name(leg.taker, height),
+            )  # fmt: skip
+
+
+# --- what there is ----------------------------------------------------------------------------------------------------
+
+
+def _assets(source: Source) -> Iterator[Row]:
+    height = source.selection.last
+    for page in pages(source.books.rows(Asset, source.selection.asset)):
+        owners, books = Owners(source, (row.issuer for _, row in page)), Books(source.state)
+        for key, row in page:
+            yield (
+                height, source.asset(key)[0], row.kind.name.lower(), row.name, row.decimals,
+                row.issuer.hex(), owners.name(row.issuer, height),
+                *(decimal_text(units, row.decimals) for units in (row.issued, row.redeemed, circulating(books, key))),
+            )  # fmt: skip
+
+
+def _parties(source: Source) -> Iterator[Row]:
+    selection = source.selection
+    for key, row in source.books.rows(Party):
+        if selection.party in (b"", key):
+            yield selection.last, key.hex(), row.name, ",".join(row.roles), row.lei or None, row.country or None
+
+
+def _orders(source: Source) -> Iterator[Row]:
+    height = source.selection.last
+    for key, row in source.books.rows(OrderRow):
+        subject = row.account or row.party
+        concerned = row.account, row.party, row.authority, row.approver, row.target
+        # An order that names no asset reaches every asset; one that names nobody reaches everybody.
+        if not source.selects(
+            height, [row.asset or source.selection.asset], concerned if subject else [source.selection.party]
+        ):
+            continue
+        if subject and source.scope and not source.scope.may_read_any(filter(None, concerned), row.asset or None):
+            continue
+        owners = Owners(source, concerned)
+        yield (
+            height, key.hex(), row.power.name.lower(), row.status.name.lower(),
+            owners.name(row.authority, height), owners.name(row.approver, height),
+            subject.hex() or None, owners.name(subject, height), source.asset(row.asset)[0] if row.asset else None,
+            row.entered_ms, row.ended_ms or None,
+        )  # fmt: skip
+
+
+_HOLDING: Final = "asset account party free encumbered total"
+_INSTRUCTION: Final = """
+    instruction_id reference account party counterparty_account counterparty origin processing matching settlement
+    reason rule trade_day settlement_day entered_time irrevocable_time settled_time leg_count pair_id is_principal"""
+_ALL: Final = (
+    DataTable("holdings", "a holding after a block that changed it", f"{_HOLDING} change", _holdings),
+    DataTable(
+        "movements",
+        "units that changed account or bucket",
+        """transaction_index transaction_id asset amount from_account from_party from_bucket from_held_for
+        to_account to_party to_bucket to_held_for cause operation""",
+        _movements,
+    ),
+    DataTable("instructions", "an instruction after a block that changed it", _INSTRUCTION, _instructions),
+    DataTable(
+        "legs",
+        "a leg of an instruction, when it was entered",
+        "instruction_id leg_index asset amount from_account from_party to_account to_party",
+        _legs,
+    ),
+    DataTable(
+        "transactions",
+        "a transaction, also a refused one; the account pays its fee",
+        "transaction_index transaction_id account party operations signers outcome rule",
+        _transactions,
+    ),
+    DataTable(
+        "blocks",
+        "a final block",
+        "block_id parent_id parent_state_root proposer epoch rules_version transaction_count refused_count",
+        _blocks,
+    ),
+    DataTable(
+        "ledger", "a signed record of the chain; all other tables follow from these", "record data", _ledger, page=32
+    ),
+    DataTable("register", "what an account holds of an asset", _HOLDING, _register, is_history=False),
+    DataTable(
+        "encumbrances",
+        "a part of a holding that is set aside",
+        "asset account party bucket held_for amount",
+        _encumbrances,
+        is_history=False,
+    ),
+    DataTable(
+        "latest_instructions", "an instruction as it stands", _INSTRUCTION, _latest_instructions, is_history=False
+    ),
+    DataTable(
+        "assets",
+        "an instrument in a register, or a money; the account is its issuer",
+        "asset asset_kind asset_name decimals account party issued redeemed outstanding",
+        _assets,
+        is_history=False,
+    ),
+    DataTable("parties", "a party", "account party roles lei country", _parties, is_history=False),
+    DataTable(
+        "orders",
+        "an order of authority; the account is under it",
+        "order_id power order_status authority approver account party asset entered_time ended_time",
+        _orders,
+        is_history=False,
+    ),
+)
+TABLES: Final[Mapping[str, DataTable]] = {table.name: table for table in _ALL}

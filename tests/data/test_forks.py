@@ -1,0 +1,110 @@
+"""After reorganisations the index, and the tables over it, say at every height what the nodes' own state said.
+
+``P2PLEDGER_WALK_TRANSACTIONS=10000 pytest tests/data/test_forks.py -s`` runs the full size.
+"""
+
+import shutil
+import sqlite3
+from collections import Counter
+from contextlib import closing
+from fractions import Fraction
+from itertools import groupby
+from pathlib import Path
+from typing import Any
+
+from p2pledger.data.rules import load_rules
+from p2pledger.data.source import Selection, Source
+from p2pledger.data.sql import Limits, Session
+from p2pledger.data.tables import TABLES
+from p2pledger.ledger.queries import rows
+from p2pledger.ledger.tables import Asset, Holding, Table
+from p2pledger.primitives.names import asset_text
+from p2pledger.server.index.past import Past
+from tests.data.forking import Walked
+from tests.data.markets import rebuild_index
+from tests.ledger.market.market_world import BOND, account
+
+
+def read(past: Past, name: str, selection: Selection | None = None) -> list[dict[str, Any]]:
+    table, source = TABLES[name], Source(past, selection or Selection(0, past.index.height))
+    return [dict(zip((column.name for column in table.columns), row, strict=True)) for row in table.rows(source)]
+
+
+def test_the_walk_has_reorganisations_that_undo_transactions(walked: Walked, past: Past) -> None:
+    outcomes, undone = Counter(row["outcome"] for row in read(past, "transactions")), sum(walked.forks.values())
+    print(f"\n{outcomes.total():,} transactions ({outcomes['ok']:,} succeeded) in {past.index.height:,} blocks")
+    print(f"{len(walked.forks)} reorganisations undid {undone:,} transactions")
+    assert len(walked.forks) >= outcomes.total() // 200
+    assert undone >= outcomes.total() // 20
+    assert outcomes["ok"] >= outcomes.total() // 5
+    assert not any(map(past.finals.height_of, walked.forks))
+
+
+def test_every_holding_at_every_height_is_that_of_the_state(walked: Walked, past: Past) -> None:
+    """Three ways: the register at that height, the changes up to it, and the sum of the movements up to it."""
+    changes, movements = (
+        {height: list(found) for height, found in groupby(read(past, name), lambda row: row["height"])}
+        for name in ("holdings", "movements")
+    )
+
+    def parts(found: list[dict[str, Any]]) -> dict[tuple[str, str, str], Fraction]:
+        return {
+            (row["asset"], row["account"], part): Fraction(row[part])
+            for row in found
+            for part in ("free", "encumbered")
+        }
+
+    changed, moved = {}, Counter()
+    for height in range(past.index.height + 1):
+        state, expected = walked.states[past.finals.block_id(height) or walked.genesis.block.id], {}
+        for key, data in rows(state, Table.HOLDINGS):
+            held, unit = Holding.decode(data), 10 ** Asset.decode(state.get(Table.ASSETS, key[:16])).decimals
+            for part, units in (("free", held.free), ("encumbered", held.locked)):
+                expected[asset_text(key[:16]), key[16:].hex(), part] = Fraction(units, unit)
+        changed |= parts(changes.get(height, []))
+        for row in movements.get(height, ()):
+            for side, sign in (("from", -1), ("to", 1)):
+                if row[f"{side}_account"]:
+                    place = (
+                        row["asset"],
+                        row[f"{side}_account"],
+                        "free" if row[f"{side}_bucket"] == "free" else "encumbered",
+                    )
+                    moved[place] += sign * Fraction(row["amount"])
+                    assert moved[place] >= 0, "movements are out of order"
+        assert parts(read(past, "register", Selection(0, height))) == expected, height
+        assert +Counter(changed) == +moved == +Counter(expected), height
+        for table in set(Table) - {Table.REPLAY} if height % 25 == 0 else (Table.LOCKS, Table.ENCUMBRANCES):
+            assert list(rows(past.index.at(height), table)) == list(rows(state, table)), (height, table)
+
+
+def test_an_index_that_is_deleted_and_rebuilt_has_the_same_content(walked: Walked, tmp_path: Path) -> None:
+    def content(directory: Path) -> list[str]:
+        with closing(sqlite3.connect(directory / "index" / "index.db")) as file:
+            return list(file.iterdump())
+
+    copy = shutil.copytree(walked.config.directory, tmp_path / "node")
+    rebuild_index(copy)
+    assert content(copy) == content(walked.config.directory)
+
+
+def test_filters_keep_exactly_the_rows_that_are_about_them(past: Past) -> None:
+    last = past.index.height - 9
+    for name, sides in (("movements", ("from_party", "to_party")), ("holdings", ("party",))):
+        expected = [
+            row for row in read(past, name)
+            if 9 <= row["height"] <= last and row["asset"] == asset_text(BOND) and "alice" in map(row.get, sides)
+        ]  # fmt: skip
+        assert expected
+        assert sorted(read(past, name, Selection(9, last, BOND, account("alice"))), key=str) == sorted(
+            expected, key=str
+        )
+
+
+def test_all_rules_run_and_find_that_the_books_add_up(walked: Walked, past: Past) -> None:
+    about = walked.config.directory, Selection(0, past.index.height)
+    with closing(Session(Limits(seconds=150))) as session:
+        found = {rule.name: session.query(*about, rule.sql).count for rule in load_rules()}
+        for name in TABLES:
+            assert session.query(*about, f"from {name}").count == len(read(past, name)) > 0
+    assert [count for name, count in found.items() if "differ" in name] == [0, 0, 0]
