@@ -66,12 +66,11 @@ def selected(
     must_be_current: bool = False,
 ) -> Iterator[tuple[Path, Source]]:
     """The folder of the node, and the part of its index that the options name."""
-    from p2pledger.cli.names import account_named_by
     from p2pledger.cluster.consortium import Consortium, load_genesis
     from p2pledger.data.source import Selection, Source
     from p2pledger.ledger.books import Books
+    from p2pledger.reports.names import find_party
     from p2pledger.server.index.past import Past
-    from p2pledger.web.names import names_of
     from p2pledger.web.shelf import folder_of
 
     load_genesis(directory)  # It says best that there is no cluster.
@@ -89,9 +88,7 @@ def selected(
             say(f"{behind}; it catches up while its node runs")
         books = Books(past.index.at(newest))
         named = _asset(books, asset) if asset else b""
-        account = account_named_by(names_of(books), party) if party else b""
-        if account and books.account(account) is None:
-            raise InvalidInput(f"there is no account {party}", code="unknown_account")
+        account = find_party(books, party) if party else b""
         end = _last(past, last, named[12:], final) if last else newest
         start = _first(past, first, named[12:], final) if first else 0
         if start > end + 1 and last:
