@@ -32,6 +32,7 @@ from p2pledger.primitives.answers import (
     ViewAnswer,
 )
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.field_types import Account, AssetName, Digest, Reference
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.history import IndexAnswer
@@ -313,6 +314,16 @@ class Questions(Connection):
     async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:
         """What instructions, escrows, payments and crossings moved in the block of a height, a page of up to 1,000."""
         return await self.view(Settled, "settled", height, skip)
+
+    @checked
+    async def fail_rules(self, calendar: str) -> Viewed[FailRules]:
+        """What a late trade costs in a market, how often it is tried again, and when it is bought in."""
+        return await self.view(FailRules, "fail_rules", calendar)
+
+    @checked
+    async def penalties(self, party: Account, *, after: bytes = b"") -> Viewed[Penalties]:
+        """The penalties that a party pays or gets, and those on trades that it instructed, a page of up to 1,000."""
+        return await self.view(Penalties, "penalties", party, after)
 
     @checked
     async def shortages(self, operations: Sequence[bytes]) -> Viewed[Shortages]:

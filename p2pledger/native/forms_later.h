@@ -74,6 +74,15 @@ static const struct field FORM_63[] = {
     {FIELD_NUMBER, 0, 0, 4294967295u},
 };
 
+/* quarantine */
+static const struct field GROWN_70[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 1},
+};
+
 /* announce_action */
 static const struct field FORM_85[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -177,6 +186,66 @@ static const struct field FORM_95[] = {
             {FIELD_NUMBER, 0, 0, 20000000000u},
 };
 
+/* set_fail_rules */
+static const struct field FORM_123[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_LIST, 1, 1, 4},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_LIST, 4, 1, 32},
+        {FIELD_RECORD, 0, 0, 3},
+            {FIELD_TEXT, 0, 1, 24},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+            {FIELD_TEXT, 0, 0, 6},
+    {FIELD_LIST, 3, 0, 1000},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_TEXT, 0, 0, 24},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 10000},
+    {FIELD_NUMBER, 0, 0, 20},
+    {FIELD_NUMBER, 0, 0, 1440},
+};
+
+/* authorise_penalties */
+static const struct field FORM_124[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
+/* allow_partial */
+static const struct field FORM_125[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
+/* settle_part */
+static const struct field FORM_126[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
+/* allocate_block */
+static const struct field FORM_127[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_LIST, 3, 1, 128},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 16},
+        {FIELD_BYTES, 0, 32, 32},
+};
+
 static const struct later_form LATER_FORMS[] = {
     [0] = {0, {NULL, 0}},
     [6] = {4, {GROWN_6, 5}},
@@ -185,6 +254,7 @@ static const struct later_form LATER_FORMS[] = {
     [60] = {4, {GROWN_60, 12}},
     [62] = {4, {FORM_62, 4}},
     [63] = {4, {FORM_63, 3}},
+    [70] = {4, {GROWN_70, 5}},
     [85] = {4, {FORM_85, 15}},
     [86] = {4, {FORM_86, 1}},
     [87] = {4, {FORM_87, 3}},
@@ -196,6 +266,11 @@ static const struct later_form LATER_FORMS[] = {
     [93] = {4, {FORM_93, 4}},
     [94] = {4, {FORM_94, 8}},
     [95] = {4, {FORM_95, 6}},
+    [123] = {4, {FORM_123, 10}},
+    [124] = {4, {FORM_124, 4}},
+    [125] = {4, {FORM_125, 5}},
+    [126] = {4, {FORM_126, 4}},
+    [127] = {4, {FORM_127, 5}},
 };
 
 #endif

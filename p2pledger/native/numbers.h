@@ -111,6 +111,8 @@ enum {
     DUE_PAY_CLAIMS = 11,
     DUE_BOND = 12,
     DUE_MARGIN = 13,
+    DUE_ASSESS_PENALTIES = 23,
+    DUE_COLLECT_PENALTIES = 24,
 };
 
 /* Roles of parties. */

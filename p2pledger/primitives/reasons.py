@@ -134,6 +134,8 @@ class Reason(IntEnum):
     ALREADY_PENDING = 105, "The same transaction is already waiting at this node."
     NOT_READY = 106, "The node is starting or catching up."
     NOT_IN_FORCE = 107, "The transaction has an operation of a rules version that is not in force yet."
+    BAD_PART = 230, "The trade cannot be settled in part, or allocated, in this way."
+    BAD_FAIL_RULES = 231, "The market's rules for late trades are missing or do not fit."
 
     @property
     def is_of_receipts(self) -> bool:

@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar
 
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.forms import form_of, function_of, reader_of
 
 __all__ = [
@@ -716,6 +717,8 @@ Record = (
     | InstructionReasons
     | OrderRecords
     | Breaks
+    | FailRules
+    | Penalties
     | Settled
     | Readers
     | Actions

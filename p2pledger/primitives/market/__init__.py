@@ -9,6 +9,7 @@ from p2pledger.primitives.market.actions import ACTION_OPERATIONS
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS
 from p2pledger.primitives.market.contracts import CONTRACT_OPERATIONS
 from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS
+from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.instructions import INSTRUCTION_OPERATIONS
 from p2pledger.primitives.market.instruments import INSTRUMENT_OPERATIONS
 from p2pledger.primitives.market.links import LINK_OPERATIONS
@@ -35,4 +36,6 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *ESCROW_OPERATIONS,
     *ACTION_OPERATIONS,
     *CONTRACT_OPERATIONS,
+    # Late trades and block trades, from 123.
+    *FAIL_OPERATIONS,
 )

@@ -12,7 +12,7 @@ from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
-from p2pledger.primitives.forms import OPTIONAL, Operation, within
+from p2pledger.primitives.forms import OPTIONAL, Operation, since, within
 from p2pledger.primitives.names import object_id
 
 __all__ = [
@@ -20,6 +20,7 @@ __all__ = [
     "Attest",
     "AuthoriseMoney",
     "CancelPayment",
+    "LockedTrades",
     "MoneyKind",
     "PayAcross",
     "Quarantine",
@@ -107,6 +108,14 @@ class CancelPayment(Operation):
     payment: Reference
 
 
+class LockedTrades(IntEnum):
+    """What a quarantine does to trades that are locked in the money."""
+
+    SETTLE = 0
+    HOLD = 1
+    """all of their legs stay reserved"""
+
+
 @dataclass(frozen=True, slots=True)
 class Quarantine(Operation):
     """Stops every new use of a failed bank's money, or lifts that. Signed by ``authority``."""
@@ -116,6 +125,8 @@ class Quarantine(Operation):
     asset: AssetName
     on: bool
     document: Digest
+    locked_trades: Annotated[LockedTrades, since(4)] = LockedTrades.SETTLE
+    """Whether trades that are locked in the money settle, or hold both legs while the quarantine lasts."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -175,6 +175,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "instructions": (b"", b"", 100),
         "forecast": (trade.id,),
         "tasks": (ALICE,),
+        "penalties": (ALICE, b""),
         "income": (ALICE,),
         "contracts": (ALICE,),
         "contract": (loan.id,),

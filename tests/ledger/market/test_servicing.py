@@ -97,10 +97,10 @@ def gains(world: World, before: dict[str, int]) -> dict[str, int]:
     return {name: held - before[name] for name, held in money_of(world).items() if held != before[name]}
 
 
-def told(world: World, kind: type[T], name: str, about: bytes) -> T:
+def told(world: World, kind: type[T], name: str, *about: bytes | int) -> T:
     """What a view says to alice."""
     place = BlockContext(world.height, world.now_ms, world.spec, 4)
-    return unpack(kind, view(world.version, place, key("alice").public_key, name, (about,)))
+    return unpack(kind, view(world.version, place, key("alice").public_key, name, about))
 
 
 def run_to(world: World, time_ms: int) -> None:

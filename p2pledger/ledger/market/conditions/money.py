@@ -16,6 +16,7 @@ Two states of a money forbid new uses of it, by a flag that takes it off the bul
     unapproved     its currency may only be paid with in authorised money, and it is none: it can be redeemed, no more
 
 Both leave what is under way alone: irrevocable instructions settle, and what was locked comes back to its owner.
+Only a quarantine that says so holds irrevocable instructions, with all of their legs.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final
 
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
@@ -34,11 +35,12 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.forms import Operation, since
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.money import (
     Attest,
     AuthoriseMoney,
+    LockedTrades,
     MoneyKind,
     PayAcross,
     Quarantine,
@@ -60,6 +62,7 @@ __all__ = [
     "flags_at_birth",
     "note_paid_out",
     "require_money",
+    "require_not_held",
 ]
 
 if not TYPE_CHECKING:
@@ -76,6 +79,7 @@ class Money(TableRow):
     ``only_authorised``: of base money, that its currency may be paid with in authorised money alone. ``waited``: how
     many payments ever waited for reserves, which gives each its place in the queue. ``quarantined_ms``: since when it
     is quarantined, 0 if it is not; ``document``: the hash of what was said about it last, zeros if nothing was.
+    ``holds_locked``: its quarantine holds the trades that are locked in it.
     """
 
     table: ClassVar[Table] = Table.MONIES
@@ -89,6 +93,7 @@ class Money(TableRow):
     quarantined_ms: int = 0
     document: bytes = NOBODY
     waited: int = 0
+    holds_locked: Annotated[bool, since(4)] = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +150,12 @@ def require_money(books: Books, asset: bytes, kind: MoneyKind | None = None) -> 
     if kind is not None and row.kind is not kind:
         raise Refused(Reason.WRONG_MONEY, f"{asset_text(asset)} is {row.kind.name.lower()} money")
     return row
+
+
+def require_not_held(books: Books, asset: bytes) -> None:
+    """``quarantined`` where the asset is a money whose quarantine holds locked trades."""
+    if require_asset(books, asset).flags & AssetFlag.QUARANTINED and require_money(books, asset).holds_locked:
+        raise Refused(Reason.QUARANTINED, f"quarantine of {asset_text(asset)}")
 
 
 def _base_money(books: Books, instrument: bytes) -> Iterator[tuple[bytes, Money]]:
@@ -340,8 +351,8 @@ class AttestRule:
         assert present is not None, "authorised bank money without a row of attestation"
         if operation.as_of_ms <= present.as_of_ms:
             raise Refused(Reason.WRONG_TIME, "a later attestation is there, or later terms")
-        since = _slot(operation.as_of_ms, money.greatest_age_ms)
-        paid_out = tuple(pair for pair in present.paid_out if pair[0] >= since)
+        first = _slot(operation.as_of_ms, money.greatest_age_ms)
+        paid_out = tuple(pair for pair in present.paid_out if pair[0] >= first)
         row = Attestation(operation.value, operation.as_of_ms, operation.document, place.height, paid_out)
         books.put(Attestation, asset, row)
 
@@ -352,7 +363,7 @@ class QuarantineRule:
     who may     the central bank of the currency, or a regulator
     signed by   authority
     needs       authorised bank money
-    changes     the money is quarantined, or not any more
+    changes     the money is quarantined, or not any more; trades locked in it settle or are held, as it says
     refuses     not_permitted, unknown_money, wrong_money
     """
 
@@ -367,7 +378,9 @@ class QuarantineRule:
         if not is_own and not has_role(books, authority, Role.REGULATOR):
             raise Refused(Reason.WRONG_MONEY, "a central bank quarantines money of its own currency")
         since_ms = (money.quarantined_ms or place.time_ms) if operation.on else 0
-        books.put(Money, asset, replace(money, quarantined_ms=since_ms, document=operation.document))
+        holds = operation.on and operation.locked_trades is LockedTrades.HOLD
+        changed = replace(money, quarantined_ms=since_ms, document=operation.document, holds_locked=holds)
+        books.put(Money, asset, changed)
         set_asset_flag(books, asset, AssetFlag.QUARANTINED, operation.on)
 
 

@@ -26,6 +26,8 @@ from p2pledger.ledger.market.dealings.agreement import expire_instruction
 from p2pledger.ledger.market.dealings.bonds import service_bond
 from p2pledger.ledger.market.dealings.contracts import execute_contract
 from p2pledger.ledger.market.dealings.escrow import expire_escrow
+from p2pledger.ledger.market.dealings.fails.collection import collect_penalties
+from p2pledger.ledger.market.dealings.fails.penalties import assess_penalties
 from p2pledger.ledger.market.dealings.margin import call_margin
 from p2pledger.ledger.market.dealings.market_claims import pay_claims
 from p2pledger.ledger.market.dealings.offers import expire_offer
@@ -51,6 +53,8 @@ HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
     {
         DueKind.SETTLE: settle_due,
         DueKind.RECYCLE: settle_due,
+        DueKind.ASSESS_PENALTIES: assess_penalties,
+        DueKind.COLLECT_PENALTIES: collect_penalties,
         DueKind.OFFER_EXPIRY: expire_offer,
         DueKind.ESCROW_EXPIRY: expire_escrow,
         DueKind.ORDER_EXPIRY: expire_order,

@@ -28,9 +28,11 @@ from p2pledger.ledger.market.dealings.instructions import (
     IsoReason,
     Matched,
     Processing,
+    Settlement,
     affirmation_key,
     day_refused,
     expiry_ms,
+    legs_of,
     principal_of,
     put_instruction,
     require_instruction,
@@ -210,7 +212,8 @@ class CancelRule:
     """Cancels an instruction, or agrees to its cancellation.
 
     who may     before it is matched who made it; after that both parties, or, where no counterparty is named or a venue
-                instructed it, every participant; all of them are needed
+                instructed it, every participant; all of them are needed. From rules version 4 on the sides of a
+                venue's failing trade do not need the venue
     signed by   by
     needs       an instruction that is not locked
     changes     the participant's wish; with the last one needed the instruction is cancelled, and leaves the queue
@@ -238,10 +241,20 @@ class CancelRule:
             return
         books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
         row = replace(row, cancels=row.cancels + 1, reason=IsoReason.CANI)
-        if row.cancels == (2 if is_bilateral else row.participants):
+        if row.cancels == (2 if is_bilateral else row.participants) or _sides_cancel(books, place, identifier, row):
             close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI)
         else:
             put_instruction(books, identifier, row)
+
+
+def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Whether all sides of a venue's failing trade want to cancel it. A venue that only takes a fee is no side."""
+    if place.rules_version < 4 or row.origin is not Origin.VENUE or row.settlement is not Settlement.FAILING:
+        return False
+    legs = legs_of(books, identifier)
+    sides = {leg.giver for leg in legs} | {leg.taker for leg in legs if not same_party(books, leg.taker, row.by)}
+    said = (books.row(AffirmationRow, affirmation_key(identifier, side)) for side in sides)
+    return len(sides) > 1 and all(each is not None and each.cancels for each in said)
 
 
 class AuthoriseVenueRule:

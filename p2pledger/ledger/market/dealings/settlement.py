@@ -17,6 +17,8 @@ Settling an instruction that is not locked does both in one step; nothing is wri
 time of its day. What cannot settle then is *failing*, with a reason, and is tried again at the settlement time of the
 next business day, for 20 business days; then it is cancelled. A locked one that an order stops stays *pending*, and is
 tried every business day until it settles; if an order took what was reserved for it, the rest is given back.
+A quarantine may hold it likewise. Where a side is short and all allow it, the ledger settles the greatest part that it
+can. Parts and penalties: ``fails/``.
 
 What is not locked before the core settles itself, from the same rows (``native/settlement.c``), where nothing speaks
 against it: what changes here changes there.
@@ -36,10 +38,14 @@ from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.market.conditions import holders, permissions
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.ledger.market.conditions.fail_rules import next_attempt_ms
+from p2pledger.ledger.market.conditions.money import require_not_held
 from p2pledger.ledger.market.conditions.parties import has_role, holder_of
 from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.dealings.agreement import close
 from p2pledger.ledger.market.dealings.closures import is_postponed, moved_on
+from p2pledger.ledger.market.dealings.fails.parts import Trade, cut_off_part, greatest_part, trade_of
+from p2pledger.ledger.market.dealings.fails.penalties import note_fail, note_part
 from p2pledger.ledger.market.dealings.instructions import (
     EXPIRY_BUSINESS_DAYS,
     RULES_VERSION,
@@ -67,6 +73,7 @@ from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset, shortened
+from p2pledger.ledger.tables import Table
 from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.instructions import Affirm, Instruct, LockInstruction, Origin, Settle
@@ -82,6 +89,7 @@ __all__ = [
     "mark_failing",
     "mark_settled",
     "settle_due",
+    "settle_part",
     "simulate_settlement",
 ]
 
@@ -224,6 +232,7 @@ def _move_legs(
     for index, leg in enumerate(legs):
         movement = Movement(leg.asset, leg.giver, spot, leg.taker, FREE_SPOT, leg.amount, cause, operation)
         try:
+            require_not_held(books, leg.asset)
             move(books, place, movement)
         except Refused as refusal:
             raise LegRefused(refusal, index, require_asset(books, leg.asset).kind) from None
@@ -266,6 +275,24 @@ def mark_settled(
     put_instruction(
         books, identifier, replace(row, settlement=Settlement.SETTLED, final=final, reason=IsoReason.NONE, rule="")
     )
+
+
+def settle_part(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    trade: Trade,
+    quantity: int,
+    operation: int,
+) -> None:
+    """Settles so many units of a trade that is not locked, and writes its rest. Refused as ``settle_instruction``."""
+    _require_ready(place, row)
+    # A limit on the size of a trade is about the whole of it.
+    _judged(books, place, row, trade.legs)
+    part = cut_off_part(books, identifier, row, trade, quantity)
+    settle_instruction(books, place, part, require_instruction(books, part), operation)
+    note_part(books, place, identifier, row)
 
 
 def _require_part(books: Books, identifier: bytes, account: bytes) -> None:
@@ -312,7 +339,7 @@ class SettleRule:
     needs       what *lock_instruction* needs, unless it is locked; the opening of its settlement day
     changes     all units to their takers; the instruction is settled, and final
     refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, as *lock_instruction*,
-                too_early, orders of authority
+                too_early, quarantined, orders of authority
     """
 
     def must_sign(self, books: Books, operation: Settle) -> Iterator[bytes]:
@@ -335,14 +362,40 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
         return 1
     if is_postponed(books, place, reference, row):
         return 1
-    row = moved_on(books, row)
+    return _attempt(books, place, reference, moved_on(books, row), not row.is_locked)
+
+
+def _attempt(books: Books, place: BlockContext, reference: bytes, row: InstructionRow, may_cut: bool) -> int:
     mark = books.mark()
     try:
         settle_instruction(books, place, reference, row, 0)
     except Refused as refusal:
         books.back_to(mark)
+        if may_cut and _short_at(refusal) is not None and _settles_in_part(books, place, reference, row):
+            # The rest is tried at once, to learn who is short of it. That need not be the same side.
+            return row.leg_count + _attempt(books, place, reference, require_instruction(books, reference), False)
         mark_failing(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
     return row.leg_count
+
+
+def _short_at(refusal: Refused) -> int | None:
+    """The leg whose giver has too little; None where something else is wrong."""
+    is_short = refusal.reason in (Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION)
+    return refusal.index if is_short and isinstance(refusal, LegRefused) else None
+
+
+def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Settles the greatest part that is covered and allowed; whether there was one."""
+    if books.is_empty(Table.FAILS):
+        return False
+    mark = books.mark()
+    try:
+        trade = trade_of(books, identifier, row)
+        settle_part(books, place, identifier, row, trade, greatest_part(books, trade), 0)
+    except Refused:
+        books.back_to(mark)
+        return False
+    return True
 
 
 def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> None:
@@ -358,13 +411,15 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
             close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, "an order took what was reserved")
             return
         row = replace(row, settlement=Settlement.PENDING)
+        reason = IsoReason.SBLO if refusal.reason is Reason.QUARANTINED else reason
     elif place.time_ms > row.expires_ms:
         close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}")
         return
     elif refusal.reason is not Reason.TOO_EARLY:
         row = replace(row, settlement=Settlement.FAILING)
+        note_fail(books, place, identifier, row, _short_at(refusal))
     calendar = require_calendar(books, row.calendar)
-    again_ms = calendar.next_settlement_ms(row.effective_day, place.time_ms + 1)
+    again_ms = next_attempt_ms(books, calendar, row.effective_day, place.time_ms)
     row = with_due(books, identifier, row, DueKind.RECYCLE, again_ms)
     put_instruction(books, identifier, replace(row, reason=reason, rule=rule))
 

@@ -34,6 +34,8 @@ class DueKind(IntEnum):
     PAY_CLAIMS = 11
     BOND = 12
     MARGIN = 13
+    ASSESS_PENALTIES = 23
+    COLLECT_PENALTIES = 24
 
 
 @dataclass(frozen=True, slots=True)

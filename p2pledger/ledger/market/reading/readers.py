@@ -281,6 +281,8 @@ VIEWS: Final[Mapping[str, Tells]] = MappingProxyType(
         "shortages": Tells.OWN,
         "order_records": Tells.OWN,
         "breaks": Tells.PUBLIC,
+        "fail_rules": Tells.PUBLIC,
+        "penalties": Tells.OWN,
         "settled": Tells.OWN,
         "readers": Tells.PUBLIC,
         "actions": Tells.PUBLIC,

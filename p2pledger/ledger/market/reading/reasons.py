@@ -23,6 +23,7 @@ from typing import Final
 
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.dealings.agreement import statement_of
+from p2pledger.ledger.market.dealings.fails.parts import Pieces, trade_of
 from p2pledger.ledger.market.dealings.instructions import (
     InstructionRow,
     IsoReason,
@@ -114,7 +115,20 @@ class Standing:
     def sentence(self) -> str:
         """Such as ``the amounts differ, 10,125.50 against 10,152.50``: the own value first. Empty where nothing is to
         be said. That its day was closed is told for ever, so that nobody takes it for late."""
-        return "; ".join(filter(None, (self._reason.sentence, moved_text(self._row))))
+        return "; ".join(filter(None, (self._reason.sentence, self._parts_text(), moved_text(self._row))))
+
+    @cached_property
+    def _pieces(self) -> Pieces:
+        return self._read.books.row(Pieces, Pieces.key(self._principal)) or Pieces()
+
+    def _parts_text(self) -> str:
+        """Such as ``400 of 1,000 settled earlier in 1 part``; its legs show only the rest."""
+        parts, settled = self._pieces.parts, self._pieces.settled
+        if not parts:
+            return ""
+        rest = trade_of(self._read.books, self._principal, self._row).delivery
+        some, whole = (amount_text(each, self._read.decimals(rest.asset)) for each in (settled, settled + rest.amount))
+        return f"{some} of {whole} settled earlier in {parts} part{'s' * (parts > 1)}"
 
     def code(self, reader: bytes) -> str:
         """The code as this account, or its party, reads it. Who has no part in the trade reads that of who is in the
@@ -171,6 +185,8 @@ class Standing:
                 return _Reason("OTHR", f"a rule refuses it{f': {rule}' if rule else ''}")
             case IsoReason.CANI if row.is_open:
                 return _Reason("CANI", f"{self._names(self._who('cancels'))} asked for its cancellation")
+            case IsoReason.CANI if count := self._pieces.allocations:
+                return _Reason("CANI", f"replaced by {count} allocation{'s' * (count > 1)}")
             case IsoReason.CANI:
                 return _Reason("CANI", "its makers cancelled it")
             case IsoReason.CANS:

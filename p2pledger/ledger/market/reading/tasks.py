@@ -18,6 +18,7 @@ from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.breaks import break_text, breaks_of
 from p2pledger.ledger.market.reading.contracts import margin_needs, needed_by, untold_text
+from p2pledger.ledger.market.reading.fails import buy_in_tasks, debt_tasks, price_tasks
 from p2pledger.ledger.market.reading.income import lacking, missing_text, unpaid_actions
 from p2pledger.ledger.market.reading.reasons import Standing, moved_text
 from p2pledger.ledger.market.reading.shortages import given_by, lacks_text, short_line
@@ -41,10 +42,13 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
     # What of each holding the instructions that are due before leave for the next one.
     left: dict[tuple[bytes, bytes], int] = {}
     lines: list[TaskLine] = []
+    assessments: list[DueItem] = []
     for key, _ in queries.rows(read.version, Table.DUE):
         item = DueItem.of(key)
         if item.kind in (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY):
             lines += _instruction_tasks(read, item.reference, accounts, left)
+        elif item.kind is DueKind.ASSESS_PENALTIES:
+            assessments.append(item)
         elif item.kind is DueKind.ESCROW_EXPIRY:
             lines += _escrow_tasks(read, item.reference, accounts)
         elif item.kind is DueKind.CONTRACT:
@@ -58,6 +62,8 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
         elif item.kind is DueKind.PAY_CLAIMS:
             lines += _claim_tasks(read, item, accounts)
     lines += _funding_tasks(read, accounts)
+    lines += price_tasks(read, assessments, accounts)
+    lines += debt_tasks(read, accounts)
     lines += _break_tasks(read, accounts)
     lines.sort(key=lambda line: (line.deadline_ms or U64_MAX, line.reference, line.what, line.account))
     return Tasks(party, read.name(party), read.place.time_ms, tuple(lines))
@@ -87,6 +93,7 @@ def _instruction_tasks(
         if row.by in accounts:
             yield TaskLine("add_legs", identifier, row.by, deadline_ms, f"{about} lacks {missing}")
         return
+    yield from buy_in_tasks(read, identifier, row, about, accounts)
     takes_part = False
     for account, said in participants_of(books, identifier):
         if account not in accounts:

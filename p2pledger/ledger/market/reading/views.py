@@ -17,6 +17,7 @@ from p2pledger.ledger.market.reading import (
     breaks,
     contracts,
     directory,
+    fails,
     holdings,
     income,
     instructions,
@@ -28,6 +29,7 @@ from p2pledger.ledger.market.reading import (
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.tables import PART_KEY_WIDTH
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.fields import Account, Amount, AssetName, Blob, Number, OperationCode, Reference, Switch, Text
 from p2pledger.primitives.forms import Form, ListOf
@@ -55,6 +57,8 @@ VIEWS: Final = MappingProxyType[str, tuple[int, Callable[[Reading, Fields], Reco
         "shortages": (1, shortages.shortages),
         "order_records": (1, authority.order_records),
         "breaks": (2, breaks.breaks),
+        "fail_rules": (1, fails.fail_rules),
+        "penalties": (2, fails.penalties),
         "settled": (2, settled.settled),
         "readers": (0, directory.readers),
         "actions": (1, income.actions),
@@ -97,6 +101,8 @@ ARGUMENTS: Final = MappingProxyType[str, Form](
         "shortages": (_OPERATIONS,),
         "order_records": (Reference("after", optional=True),),
         "breaks": (AssetName("asset", optional=True), Switch("all")),
+        "fail_rules": (Text("calendar", 1, 16),),
+        "penalties": (Account("party"), Blob("after", 0, PART_KEY_WIDTH)),
         "settled": (Number("height"), Number("skip")),
         "readers": (),
         "actions": (AssetName("asset"),),

@@ -62,6 +62,7 @@ from p2pledger.primitives.market.calendars import (
     ReopenDay,
     SetCalendar,
 )
+from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.instructions import Leg, Origin
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.market.money import MoneyKind
@@ -85,6 +86,7 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
+from tests.ledger.market.walk import fails
 from tests.ledger.market.walk.stage import (
     COINS,
     CUSTODY,
@@ -275,6 +277,8 @@ class Room:
         not have it, a calendar is set instead."""
         if kind.rules_version > self.stage.rules_version:
             kind = SetCalendar
+        if kind in FAIL_OPERATIONS:
+            return fails.draw(self, kind)
         operation = getattr(self, operation_name(kind))()
         if self.one_in(10):
             operation = self.spoilt(operation)
@@ -349,6 +353,7 @@ class Room:
     def spoilt(self, operation: Operation) -> Operation:
         """The same with one of its fields broken, by the field's kind."""
         fields = [item for item in operation.form if type(item) in _BREAKERS]
+        fields = [item for item in fields if item.since <= self.stage.rules_version]
         if not fields:
             return operation
         item = self.pick(fields)
@@ -837,7 +842,8 @@ class Room:
     def quarantine(self) -> Operation:
         authority = account(self.pick(("pboc", "regulator", "pboc", "alice")))
         asset = self.pick((CASH, OTHER_CASH, BASE_CASH, COINS))
-        return money.Quarantine(authority, asset, self.one_in(6), bytes(32))
+        holds = self.stage.rules_version >= 4 and self.one_in(2)
+        return money.Quarantine(authority, asset, self.one_in(6), bytes(32), money.LockedTrades(holds))
 
     def set_payment_policy(self) -> Operation:
         currency = "CNY" if not self.one_in(5) else "USD"

@@ -28,6 +28,7 @@ from p2pledger import _reference, core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.ledger.market.conditions.money import Money as MoneyRow
 from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, Settlement, legs_of, principal_of
 from p2pledger.ledger.market.dealings.links import check_registers
@@ -313,6 +314,9 @@ class Stage:
 
 
 def _is_ordered(books: Books, identifier: bytes) -> bool:
+    monies = (books.row(MoneyRow, leg.asset) for leg in legs_of(books, identifier))
+    if any(money is not None and money.holds_locked for money in monies):
+        return True
     return any(
         orders_over(books, leg.asset, side) for leg in legs_of(books, identifier) for side in (leg.giver, leg.taker)
     )

@@ -75,6 +75,10 @@ class Market(RuleBasedStateMachine):
         self._step(chance, 50, 56)
 
     @rule(chance=CHANCE)
+    def be_late_and_settle_in_parts(self, chance: int) -> None:
+        self._step(chance, 123, 127)
+
+    @rule(chance=CHANCE)
     def offer_and_keep_calendars(self, chance: int) -> None:
         self._step(chance, 57, 64)
 

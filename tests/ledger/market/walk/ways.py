@@ -6,7 +6,7 @@ won, and adds up what the operations that succeeded, and the due work whose time
 
     from        by                                                            to
     free        transfer, take_offer (the price), a settlement not locked,    the other side's free units
-                due work on a contract
+                due work on a contract, a part, a penalty
                 lock, lock_instruction, place_offer, open_escrow, pay_across  locked, settling, escrowed, pending
                 redeem, cross, pay_across (money, and reserves)               nowhere, the other register, the bank
                 due work: margin, a drawn payment, a redemption               pledged, paid_in, nowhere
@@ -56,6 +56,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.transactions import Issue, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.transactions import Lock as LockUnits
+from tests.ledger.market.walk import fails
 
 FREE, LOCKED, SETTLING, ESCROWED, PENDING, PAID_IN, PLEDGED = Bucket
 Spot = tuple[bytes, bytes, Bucket, bytes]
@@ -157,6 +158,9 @@ class _Walked:
         return self.after.row(kind, row_key) if row is None else row
 
     def ways(self, due: Sequence[DueItem]) -> Ways:
+        for part in fails.new_parts(self.before, self.after):
+            self._settlement(part)
+        fails.penalties_paid(self.before, self.after, self.found)
         for item in due:
             match item.kind:
                 case DueKind.SETTLE | DueKind.RECYCLE:

@@ -1,0 +1,1 @@
+"""Late trades: partial settlement, allocation of block trades, penalties and their collection."""

@@ -1,0 +1,159 @@
+"""Operations about trades that are late or settle in pieces: penalties, partial settlement, block allocation.
+
+Rules: ``ledger/market/dealings/fails/rules.py``; codes and forms: docs/operations.md; the manual: docs/fails.md.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.primitives.field_types import Account, Amount, AssetName, Rate, Reference
+from p2pledger.primitives.forms import OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.names import object_id
+from p2pledger.primitives.rates import NO_RATE, read_rate
+
+__all__ = [
+    "EU_2017_389",
+    "FAIL_OPERATIONS",
+    "AllocateBlock",
+    "Allocation",
+    "AllowPartial",
+    "AuthorisePenalties",
+    "Categorised",
+    "PenaltyRate",
+    "SetFailRules",
+    "SettlePart",
+    "part_id",
+]
+
+
+@dataclass(frozen=True, slots=True)
+class PenaltyRate(Formed):
+    """What one business day of delay costs for a category of securities."""
+
+    category: Annotated[str, within(1, 24)]
+    rate: Rate
+    cfi: Annotated[str, within(0, 6)] = ""
+    """Securities whose CFI code begins so belong to it, unless the market names another category for them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Categorised(Formed):
+    """The category of one security. An empty one takes an earlier entry back."""
+
+    asset: AssetName
+    category: Annotated[str, within(0, 24)]
+
+
+EU_2017_389: Final = (
+    PenaltyRate("liquid_shares", read_rate("0.01%")),
+    PenaltyRate("illiquid_shares", read_rate("0.005%"), "ES"),
+    PenaltyRate("sme_non_debt", read_rate("0.0025%")),
+    PenaltyRate("sovereign_debt", read_rate("0.001%")),
+    PenaltyRate("other_debt", read_rate("0.002%"), "D"),
+    PenaltyRate("sme_debt", read_rate("0.0015%")),
+    PenaltyRate("other", read_rate("0.005%")),
+)
+"""Points 1 to 7 of the annex of Delegated Regulation (EU) 2017/389. Point 8 is ``SetFailRules.cash_rate``."""
+
+
+@dataclass(frozen=True, slots=True)
+class SetFailRules(Operation):
+    """Sets what a late trade costs in a market, how often it is tried again, and when its buyer buys in.
+
+    Without rates it takes those of Regulation (EU) 2017/389: liquid_shares, illiquid_shares, sme_non_debt,
+    sovereign_debt, other_debt, sme_debt and other.
+    """
+
+    code: ClassVar[int] = 123
+    rules_version: ClassVar[int] = 4
+    by: Account
+    calendar: Annotated[str, within(1, 16)]
+    money: AssetName
+    """Reference prices are quoted, and penalties paid, in this money."""
+    publishers: Annotated[tuple[Account, ...], within(1, 4)]
+    """Who publishes reference prices: the next one where those before it are silent."""
+    rates: Annotated[tuple[PenaltyRate, ...], within(1, 32)] = EU_2017_389
+    """The last one applies to securities of no other category."""
+    securities: Annotated[tuple[Categorised, ...], within(0, 1_000)] = ()
+    """They are added to those that the market has named before."""
+    cash_rate: Rate = NO_RATE
+    """For a lack of cash, for a year of 360 days: the central bank's overnight rate. Below 0% it counts as 0%."""
+    greatest_age: Annotated[int, within(0, 10_000)] = 0
+    """For how many days a published price counts beyond its own."""
+    buy_in_days: Annotated[int, within(0, 20)] = 4
+    """Business days from the settlement day to the buy-in; 0: there is none."""
+    retry_minutes: Annotated[int, within(0, 1_440)] = 0
+    """A failing trade is tried again so often until the cut-off, at least 5; 0: once a business day."""
+
+
+@dataclass(frozen=True, slots=True)
+class AuthorisePenalties(Operation):
+    """Lets the ledger debit an account for the penalties that it owes in a market, up to a limit a day."""
+
+    code: ClassVar[int] = 124
+    rules_version: ClassVar[int] = 4
+    account: Account
+    calendar: Annotated[str, within(1, 16)]
+    money: AssetName
+    daily_limit: Amount
+    """0 ends the mandate."""
+
+
+@dataclass(frozen=True, slots=True)
+class AllowPartial(Operation):
+    """Agrees that trades of an account settle in parts, or refuses it: for one trade, one security, or all."""
+
+    code: ClassVar[int] = 125
+    rules_version: ClassVar[int] = 4
+    account: Account
+    on: bool
+    instruction: Annotated[Reference, OPTIONAL] = b""
+    asset: Annotated[AssetName, OPTIONAL] = b""
+    least: Amount = 0
+    """The least quantity of a part. It needs ``asset``."""
+
+
+@dataclass(frozen=True, slots=True)
+class SettlePart(Operation):
+    """Settles so many units of a trade against their share of the cash. The rest stays open."""
+
+    code: ClassVar[int] = 126
+    rules_version: ClassVar[int] = 4
+    instruction: Reference
+    by: Account
+    asset: AssetName
+    quantity: Amount
+
+
+@dataclass(frozen=True, slots=True)
+class Allocation(Formed):
+    """One account's share of a block trade."""
+
+    account: Account
+    quantity: Amount
+
+
+@dataclass(frozen=True, slots=True)
+class AllocateBlock(Operation):
+    """Replaces a block trade by one trade for each sub-account, at the same price. Each settles or fails alone."""
+
+    code: ClassVar[int] = 127
+    rules_version: ClassVar[int] = 4
+    instruction: Reference
+    account: Account
+    """The buyer or seller of the block."""
+    asset: AssetName
+    allocations: Annotated[tuple[Allocation, ...], within(1, 128)]
+    agreed_by: Annotated[tuple[Account, ...], within(0, 16)] = ()
+    """Other sides of the trade who sign. Not needed if they allow parts and all sub-accounts are the same party's."""
+
+
+def part_id(instruction: bytes, number: int) -> bytes:
+    """The identifier of a settled part or an allocation of an instruction. They are numbered from 1."""
+    return object_id(SettlePart.code, instruction, number.to_bytes(16, "big"))
+
+
+FAIL_OPERATIONS: Final = (SetFailRules, AuthorisePenalties, AllowPartial, SettlePart, AllocateBlock)
+"""Codes 123 to 127."""
