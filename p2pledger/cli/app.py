@@ -28,6 +28,7 @@ from p2pledger.cli import (
     market,
     money,
     orders,
+    penalties,
     permissions,
     positions,
     proof,
@@ -81,6 +82,7 @@ app.add_typer(transactions.app, name="tx", rich_help_panel=Heading.TRADE)
 app.add_typer(drafts.app, name="draft", rich_help_panel=Heading.TRADE)
 app.add_typer(instructions.instruction_app, name="instruction", rich_help_panel=Heading.TRADE)
 app.command(short_help="Show what waits for a party, and until when.", rich_help_panel=Heading.TRADE)(tasks.tasks)
+app.add_typer(penalties.app, name="penalties", rich_help_panel=Heading.TRADE)
 app.add_typer(market.app, name="market", rich_help_panel=Heading.TRADE)
 contract.app.command("agree")(agreements.agree)
 contract.app.command()(agreements.service)

@@ -79,6 +79,7 @@ _NEXT = {
     "on_hold": "'p2pledger instruction show' tells who holds it; 'p2pledger market set-hold' lets it go on",
     "unknown_instruction": "'p2pledger instruction list' shows them all",
     "irrevocable": "Whoever wants it back has to trade back; only two regulators can stop it",
+    "bad_part": "'p2pledger instruction show' tells what is open; each side agrees by 'p2pledger market allow-partial'",
     "late": "Take a later settlement day",
     "too_early": "It settles by itself when its time comes",
     "stale_attestation": "The attestor states the deposits anew: 'p2pledger market attest'",
