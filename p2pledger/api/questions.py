@@ -37,6 +37,7 @@ from p2pledger.primitives.field_types import Account, AssetName, Digest, Referen
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.history import IndexAnswer
 from p2pledger.primitives.messages import Answer, Query
+from p2pledger.primitives.netting_statements import CycleLegs, CycleNets, Losses, NettingMarket
 from p2pledger.primitives.shown import html_of
 from p2pledger.primitives.statements import (
     Actions,
@@ -299,6 +300,30 @@ class Questions(Connection):
     async def income(self, party: Account) -> Viewed[Income]:
         """What the accounts of a party are due from corporate actions that are announced and not paid yet."""
         return await self.view(Income, "income", party)
+
+    @checked
+    async def netting(self, market: str) -> Viewed[NettingMarket]:
+        """The netting terms of a market, its newest cycles, and its members with their caps and cover."""
+        return await self.view(NettingMarket, "netting", market)
+
+    @checked
+    async def cycle_nets(
+        self, market: str, cycle: int = 0, *, party: bytes = b"", after: bytes = b""
+    ) -> Viewed[CycleNets]:
+        """Gross and net of a cycle by asset and account, a page of up to 5,000. Cycle 0 is the newest."""
+        return await self.view(CycleNets, "cycle_nets", market, cycle, party, after)
+
+    @checked
+    async def cycle_legs(
+        self, market: str, cycle: int = 0, *, removed: bool = False, after: bytes = b""
+    ) -> Viewed[CycleLegs]:
+        """The legs of a cycle, or only those that it removed, a page of about 1,000."""
+        return await self.view(CycleLegs, "cycle_legs", market, cycle, int(removed), after)
+
+    @checked
+    async def losses(self, market: str, member: Account) -> Viewed[Losses]:
+        """The claims on a member that did not perform, and what its cover paid of them."""
+        return await self.view(Losses, "losses", market, member)
 
     @checked
     async def contracts(self, party: Account) -> Viewed[Contracts]:

@@ -55,6 +55,30 @@ static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
     return closed == 0 && reader.position == reader.end;
 }
 
+/* The mode and the times of its market's netting, which are the first fields of that row. */
+static int read_netting(const struct p2l_state *state, struct p2l_calendar *calendar)
+{
+    uint8_t key[81] = {NETTING_MARKET};
+    uint64_t count, version, minute;
+    struct p2l_reader reader;
+    struct p2l_span row;
+
+    memcpy(key + 1, calendar->key, sizeof calendar->key);
+    if (p2l_state_width(state, NETTING) != sizeof key || !p2l_state_get(state, NETTING, key, &row))
+        return 1;
+    reader = p2l_reader_over(row);
+    if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
+        !p2l_read_uint(&reader, &calendar->netting) || !p2l_read_array(&reader, &calendar->cycle_count) ||
+        calendar->cycle_count > sizeof calendar->cycle_minutes / sizeof *calendar->cycle_minutes)
+        return 0;
+    for (size_t i = 0; i < calendar->cycle_count; i++) {
+        if (!p2l_read_uint(&reader, &minute))
+            return 0;
+        calendar->cycle_minutes[i] = (uint16_t)minute;
+    }
+    return 1;
+}
+
 const struct p2l_calendar *p2l_calendar_find(struct p2l_calendars *calendars, const struct p2l_state *state,
                                              struct p2l_span name)
 {
@@ -79,7 +103,7 @@ const struct p2l_calendar *p2l_calendar_find(struct p2l_calendars *calendars, co
     if (calendar->numbers == NULL)
         return NULL;
     memcpy(calendar->key, key, sizeof key);
-    if (read_calendar(row, calendar))
+    if (read_calendar(row, calendar) && read_netting(state, calendar))
         return calendar;
     free(calendar->numbers);
     calendar->numbers = NULL;
@@ -202,11 +226,32 @@ int64_t p2l_calendar_expiry_ms(const struct p2l_calendar *calendar, int64_t day)
     return cut_off_ms(calendar, day);
 }
 
-int64_t p2l_calendar_next_settlement_ms(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms)
+/* The first close of a cycle from a time on, on a business day or the next, if that is before `latest_ms`. */
+static int64_t next_cycle_ms(const struct p2l_calendar *calendar, int64_t day, int64_t time_ms, int64_t latest_ms)
 {
-    int64_t today = p2l_calendar_day_of(calendar, time_ms);
-    day = p2l_calendar_business_day_from(calendar, day > today ? day : today);
+    for (int turn = 0; turn < 2 && calendar->cycle_count != 0; turn++) {
+        const uint64_t *half = find_day(&calendar->half_days, day);
+        uint64_t cut_off = half != NULL ? half[1] : calendar->cut_off_minute;
+        for (size_t i = 0; i < calendar->cycle_count; i++) {
+            uint64_t minute = calendar->cycle_minutes[i];
+            int64_t close_ms = minute_ms(calendar, day, minute);
+            if (calendar->opening_minute <= minute && minute < cut_off && close_ms >= time_ms)
+                return close_ms < latest_ms ? close_ms : latest_ms;
+        }
+        day = p2l_calendar_business_day_from(calendar, day + 1);
+    }
+    return latest_ms;
+}
+
+int64_t p2l_calendar_first_attempt_ms(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms)
+{
+    int64_t today = p2l_calendar_day_of(calendar, time_ms), first;
+    if (calendar->netting == NETTING_CASH) {
+        int64_t opening_ms = p2l_calendar_opening_ms(calendar, day);
+        return opening_ms > (int64_t)time_ms ? opening_ms : (int64_t)time_ms;
+    }
+    first = day = p2l_calendar_business_day_from(calendar, day > today ? day : today);
     while (settlement_ms(calendar, day) < (int64_t)time_ms)
         day = p2l_calendar_business_day_from(calendar, day + 1);
-    return settlement_ms(calendar, day);
+    return next_cycle_ms(calendar, first, (int64_t)time_ms, settlement_ms(calendar, day));
 }

@@ -21,6 +21,8 @@ struct p2l_calendar {
     unsigned weekend; /* a bit for each weekday */
     struct p2l_days holidays, working_days, half_days /* cut-off, settlement */, offset_changes /* time; offset */;
     uint64_t *numbers; /* of all lists */
+    uint64_t netting, cycle_count; /* how its market settles (conditions/markets.py) */
+    uint16_t cycle_minutes[96];
 };
 
 /* Those that were asked for, read once. */
@@ -41,6 +43,7 @@ int64_t p2l_calendar_opening_ms(const struct p2l_calendar *calendar, int64_t day
 int p2l_calendar_settlement_day(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms, int64_t *settles);
 /* Until when what is meant for a day can be settled. */
 int64_t p2l_calendar_expiry_ms(const struct p2l_calendar *calendar, int64_t day);
-int64_t p2l_calendar_next_settlement_ms(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms);
+/* When an instruction for a day is tried that is matched at this time. */
+int64_t p2l_calendar_first_attempt_ms(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms);
 
 #endif

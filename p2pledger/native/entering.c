@@ -173,7 +173,7 @@ static int set_matched(struct p2l_dealings *dealings, const struct p2l_calendar 
     row->rule_size = 0;
     p2l_instruction_reason(row, row->holds != 0 ? "PREA" : reason);
     return p2l_instruction_due(&dealings->journal, row, DUE_SETTLE,
-                               (uint64_t)p2l_calendar_next_settlement_ms(calendar, day, dealings->time_ms));
+                               (uint64_t)p2l_calendar_first_attempt_ms(calendar, day, dealings->time_ms));
 }
 
 /* The two become one, of which `head` is the principal. */
@@ -333,7 +333,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         (row.has_pair && !p2l_instruction_read(journal->state, row.pair, &follower)) ||
         p2l_affirmation_read(journal->state, row.id, operation->account, &said) != 1 || row.processing != ACCEPTED ||
         row.settlement == SETTLED || row.irrevocable.height != 0 || row.irrevocable.time_ms != 0 ||
-        memcmp(operation->legs_digest, row.legs_digest, 32) != 0)
+        row.due_kind == DUE_CYCLE || memcmp(operation->legs_digest, row.legs_digest, 32) != 0)
         return 0;
     if (said.affirmed)
         return 1;

@@ -186,6 +186,67 @@ static const struct field FORM_95[] = {
             {FIELD_NUMBER, 0, 0, 20000000000u},
 };
 
+/* set_netting */
+static const struct field FORM_96[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_NUMBER, 0, 0, 2},
+    {FIELD_ASCENDING_LIST, 1, 0, 96},
+        {FIELD_NUMBER, 0, 0, 1439},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_LIST, 3, 0, 16},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_LIST, 1, 0, 4},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 10000},
+};
+
+/* join_market */
+static const struct field FORM_97[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 4294967295u},
+};
+
+/* post_cover */
+static const struct field FORM_98[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
+/* withdraw_cover */
+static const struct field FORM_99[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
+/* close_cycle */
+static const struct field FORM_100[] = {
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_NUMBER, 0, 1, 4294967295u},
+};
+
+/* declare_default */
+static const struct field FORM_101[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+};
+
+/* leave_market */
+static const struct field FORM_102[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+};
+
 /* set_fail_rules */
 static const struct field FORM_123[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -266,6 +327,13 @@ static const struct later_form LATER_FORMS[] = {
     [93] = {4, {FORM_93, 4}},
     [94] = {4, {FORM_94, 8}},
     [95] = {4, {FORM_95, 6}},
+    [96] = {4, {FORM_96, 9}},
+    [97] = {4, {FORM_97, 5}},
+    [98] = {4, {FORM_98, 4}},
+    [99] = {4, {FORM_99, 4}},
+    [100] = {4, {FORM_100, 2}},
+    [101] = {4, {FORM_101, 2}},
+    [102] = {4, {FORM_102, 2}},
     [123] = {4, {FORM_123, 10}},
     [124] = {4, {FORM_124, 4}},
     [125] = {4, {FORM_125, 5}},

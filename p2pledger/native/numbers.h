@@ -111,6 +111,8 @@ enum {
     DUE_PAY_CLAIMS = 11,
     DUE_BOND = 12,
     DUE_MARGIN = 13,
+    DUE_CYCLE = 14,
+    DUE_DEFAULT = 15,
     DUE_ASSESS_PENALTIES = 23,
     DUE_COLLECT_PENALTIES = 24,
 };
@@ -140,6 +142,18 @@ enum {
 enum {
     LATE_REFUSE = 0,
     LATE_MOVE = 1,
+};
+
+/* Modes of netting. */
+enum {
+    NETTING_GROSS = 0,
+    NETTING_CASH = 1,
+    NETTING_BOTH = 2,
+};
+
+/* The kind of rows with the terms of a market. */
+enum {
+    NETTING_MARKET = 1,
 };
 
 /* Who instructs. */

@@ -23,7 +23,7 @@ struct gift {
 /* That everybody agrees, nobody holds it, and it has not run out. */
 static int is_ready(const struct p2l_dealings *dealings, const struct p2l_instruction *row)
 {
-    return row->processing == ACCEPTED && row->settlement != SETTLED && row->is_principal &&
+    return row->processing == ACCEPTED && row->settlement != SETTLED && row->is_principal && row->due_kind != DUE_CYCLE &&
            row->irrevocable.height == 0 && row->irrevocable.time_ms == 0 && row->matched == MATCHED &&
            row->affirmed == row->participants && row->holds == 0 && dealings->time_ms <= row->expires_ms &&
            (row->origin == ORIGIN_PARTY || p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1);
@@ -153,6 +153,8 @@ static int settle(struct p2l_dealings *dealings, const uint8_t *id, uint8_t oper
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
     if (calendar == NULL || !find_day(dealings, calendar, &row, &day))
         return 0;
+    if (operation == 0 && calendar->netting != NETTING_GROSS)
+        return 0; /* what falls due in a market that nets belongs to a cycle */
     leg_count = p2l_legs_of(state, id, legs, P2L_LEGS_MAX);
     gift_count = leg_count > 0 ? add_up(legs, leg_count, gifts) : -1;
     makers[0] = row.by;

@@ -134,6 +134,9 @@ class Reason(IntEnum):
     ALREADY_PENDING = 105, "The same transaction is already waiting at this node."
     NOT_READY = 106, "The node is starting or catching up."
     NOT_IN_FORCE = 107, "The transaction has an operation of a rules version that is not in force yet."
+    BAD_NETTING = 200, "The netting terms do not fit each other, or the market or the membership does not allow this."
+    CAP_WITHOUT_COVER = 201, "The member's cover would be worth less than its cap."
+    CYCLE_CLOSED = 202, "The netting cycle has closed, or is closing."
     BAD_PART = 230, "The trade cannot be settled in part, or allocated, in this way."
     BAD_FAIL_RULES = 231, "The market's rules for late trades are missing or do not fit."
 

@@ -15,6 +15,7 @@ from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.forms import form_of, function_of, reader_of
+from p2pledger.primitives.netting_statements import NettingRecord
 
 __all__ = [
     "ActionLine",
@@ -723,6 +724,7 @@ Record = (
     | Readers
     | Actions
     | Income
+    | NettingRecord
     | Contracts
 )
 """What a view answers."""

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import p2pledger
 from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays
+from p2pledger.ledger.market.conditions.markets import MarketRow
 from p2pledger.ledger.market.dealings.instructions import (
     EXPIRY_BUSINESS_DAYS,
     RULES_VERSION,
@@ -20,6 +21,7 @@ from p2pledger.ledger.tables import AssetFlag, Table
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Origin, Settle
+from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import AssetKind
@@ -57,6 +59,8 @@ def rendered() -> str:
         ("Roles of parties", {f"ROLE_{number.name}": int(number) for number in RoleNumber}),
         ("Kinds of assets", {f"KIND_{kind.name}": int(kind) for kind in AssetKind}),
         ("What becomes of an instruction after the cut-off", {f"LATE_{kind.name}": int(kind) for kind in Lateness}),
+        ("Modes of netting", {f"NETTING_{mode.name}": int(mode) for mode in NettingMode}),
+        ("The kind of rows with the terms of a market", {"NETTING_MARKET": MarketRow.kind}),
         ("Who instructs", {f"ORIGIN_{origin.name}": int(origin) for origin in Origin}),
         ("Where an instruction stands", {status.name: int(status) for status in _STATUSES}),
         ("Limits of instructions, the version of their rules, and the kind of rows with days of market claims", limits),

@@ -29,6 +29,7 @@ SUBJECTS = (
     (50, "Instructions, offers, calendars and venues"),
     (65, "Money, payments and links between registers"),
     (80, "Orders of authority and escrows"),
+    (96, "Netting"),
 )
 """The first code of each subject, and its title."""
 

@@ -14,6 +14,7 @@ from p2pledger.primitives.market.instructions import INSTRUCTION_OPERATIONS
 from p2pledger.primitives.market.instruments import INSTRUMENT_OPERATIONS
 from p2pledger.primitives.market.links import LINK_OPERATIONS
 from p2pledger.primitives.market.money import MONEY_OPERATIONS
+from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.offers import OFFER_OPERATIONS
 from p2pledger.primitives.market.orders import ORDER_OPERATIONS
 from p2pledger.primitives.market.parties import PARTY_OPERATIONS
@@ -36,6 +37,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *ESCROW_OPERATIONS,
     *ACTION_OPERATIONS,
     *CONTRACT_OPERATIONS,
+    # Netting, from 96.
+    *NETTING_OPERATIONS,
     # Late trades and block trades, from 123.
     *FAIL_OPERATIONS,
 )

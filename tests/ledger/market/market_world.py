@@ -134,6 +134,8 @@ class World:
     due_may_refuse: bool = False
     """handlers of due work never refuse, and each block is held against that"""
     rules_version: int = FIRST_RULES
+    witnessed: bool = True
+    """whether each block is executed a second time, in Python"""
 
     def __post_init__(self) -> None:
         self.version, self.spec = genesis_state(self.genesis), Chainspec.of(self.genesis)
@@ -169,11 +171,12 @@ class World:
         self.height, self.now_ms = self.height + 1, self.now_ms + 1_000 if at_ms is None else at_ms
         at = self._header()
         result = execute_block(self.version, columns, header=at, spec=self.spec)
-        witness = execute_block_in_python(self.version, columns, header=at, spec=self.spec)
-        assert (result.codes, result.roots, result.rules) == (witness.codes, witness.roots, witness.rules)
-        assert (result.due.cost, result.due.dropped) == (witness.due.cost, witness.due.dropped)
-        assert list(movements(result, columns)) == list(movements(witness, columns))
-        assert writers(result, columns) == writers(witness, columns)
+        if self.witnessed:
+            witness = execute_block_in_python(self.version, columns, header=at, spec=self.spec)
+            assert (result.codes, result.roots, result.rules) == (witness.codes, witness.roots, witness.rules)
+            assert (result.due.cost, result.due.dropped) == (witness.due.cost, witness.due.dropped)
+            assert list(movements(result, columns)) == list(movements(witness, columns))
+            assert writers(result, columns) == writers(witness, columns)
         assert self.due_may_refuse or not result.due.dropped, result.due.dropped
         self.version = result.version
         if self.checked:

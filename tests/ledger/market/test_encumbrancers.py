@@ -21,7 +21,8 @@ ENCUMBERED = [bucket for bucket in Bucket if bucket is not Bucket.FREE]
 
 def test_each_bucket_has_somebody_who_keeps_it_and_nobody_stands_there_twice() -> None:
     assert {each.bucket for each in ENCUMBRANCERS} == set(ENCUMBERED)
-    assert len({each.name for each in ENCUMBRANCERS}) == len({each.table for each in ENCUMBRANCERS}) == 7
+    assert len({each.name for each in ENCUMBRANCERS}) == len(ENCUMBRANCERS)
+    assert len({(each.table, each.bucket) for each in ENCUMBRANCERS}) == len(ENCUMBRANCERS)
 
 
 @pytest.mark.parametrize("power", [Power.CLAWBACK, Power.FORCED_TRANSFER])

@@ -25,6 +25,7 @@ from p2pledger.network import queries
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.contracts import AgreeContract, SecureContract
 from p2pledger.primitives.market.escrow import OpenEscrow
+from p2pledger.primitives.market.netting import JoinMarket, NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, IssueClaim, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.names import asset_text
@@ -33,7 +34,7 @@ from p2pledger.primitives.transactions import Transfer
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close, reopen
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, SHARE, World, account, founded
-from tests.ledger.market.trading import affirm, dvp, instruct, leg, lock
+from tests.ledger.market.trading import affirm, calendar, dvp, instruct, leg, lock
 from tests.ledger.small_market import key
 
 ALICE, BOB, BROKER, CCDC, CSDC = (account(name) for name in ("alice", "bob", "broker", "ccdc", "csdc"))
@@ -159,6 +160,9 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     assert row.final.height, "it has settled"
     closed.do(OpenEscrow(ALICE, bytes(16), BOND, 7, BOB, after_height=1, expires_ms=closed.now_ms + DAY_MS), "alice")
     closed.do(by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
+    closed.do([calendar("NET"), SetNetting(account("operator"), "NET", NettingMode.BOTH, money=CASH)], "operator")
+    netted = instruct("alice", dvp(), "bob", calendar="NET", settle_day=closed.now_ms // DAY_MS)
+    closed.do([JoinMarket(ALICE, "NET", CASH), netted, affirm(netted, "bob")], "alice", "bob", "operator")
     terms = {
         "contractType": "PAM", "contractRole": "RPA", "statusDate": "2026-03-02", "currency": asset_text(CASH),
         "initialExchangeDate": "2027-03-02", "maturityDate": "2028-03-02", "notionalPrincipal": "1",
@@ -175,6 +179,10 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "instructions": (b"", b"", 100),
         "forecast": (trade.id,),
         "tasks": (ALICE,),
+        "netting": ("NET",),
+        "cycle_nets": ("NET", 0, b"", b""),
+        "cycle_legs": ("NET", 0, 0, b""),
+        "losses": ("NET", ALICE),
         "penalties": (ALICE, b""),
         "income": (ALICE,),
         "contracts": (ALICE,),

@@ -110,6 +110,10 @@ class ActionRow(PartRow):
     is_drawn: Annotated[bool, since(4)] = False
     """Whether the ledger takes what is missing from the issuer's free money."""
 
+    def is_recorded_by(self, time_ms: int) -> bool:
+        """Whether its record day had ended at this time."""
+        return self.status is not ActionStatus.ANNOUNCED and time_ms >= self.record_ms
+
     @property
     def missing(self) -> int:
         """What the issuer has still to pay in, as far as it is known."""
@@ -264,7 +268,7 @@ def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> b
 
     Before the record day has ended that is the buyer, since he will hold the units then; after it the seller.
     """
-    terms, is_over = row.terms, row.status is not ActionStatus.ANNOUNCED
+    terms, is_over = row.terms, row.is_recorded_by(time_ms)
     if terms.kind is ActionKind.REDEMPTION:  # The units themselves carry the claim.
         return False
     if terms.kind is ActionKind.INTEREST:

@@ -8,8 +8,10 @@ from typing import ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.ledger.market.conditions.instruments import class_of
+from p2pledger.ledger.market.conditions.markets import market_of, next_cycle_ms
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.market.fails import SetFailRules
+from p2pledger.primitives.market.netting import NettingMode
 
 __all__ = ["CategoryRow", "FailRulesRow", "daily_rate", "fail_rules_of", "next_attempt_ms"]
 
@@ -51,12 +53,14 @@ def daily_rate(books: Books, rules: SetFailRules, asset: bytes) -> int:
 
 
 def next_attempt_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:
-    """When a trade for ``day`` is tried again that has just failed: at the next retry or settlement time."""
-    again_ms, today = calendar.next_settlement_ms(day, time_ms + 1), calendar.day_of(time_ms)
+    """When a trade for ``day`` is tried again that has just failed: at the next retry, cycle or settlement time."""
+    again_ms, today = next_cycle_ms(books, calendar, day, time_ms + 1), calendar.day_of(time_ms)
     rules = fail_rules_of(books, calendar.name)
     if rules is None or not rules.retry_minutes or today < day or not calendar.is_business_day(today):
         return again_ms
+    if (market := market_of(books, calendar.name)) is not None and market.mode is NettingMode.BOTH:
+        return again_ms  # A retry would close a cycle.
     first_ms, step_ms = calendar.settlement_ms(today), rules.retry_minutes * _MINUTE_MS
     retry_ms = time_ms + step_ms - (time_ms - first_ms) % step_ms
     # A retry in the second of the cut-off would mostly run after it.
-    return retry_ms if first_ms < retry_ms <= calendar.cut_off_ms(today) - _MINUTE_MS else again_ms
+    return min(retry_ms, again_ms) if first_ms < retry_ms <= calendar.cut_off_ms(today) - _MINUTE_MS else again_ms

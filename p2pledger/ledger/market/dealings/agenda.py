@@ -30,11 +30,16 @@ from p2pledger.ledger.market.dealings.fails.collection import collect_penalties
 from p2pledger.ledger.market.dealings.fails.penalties import assess_penalties
 from p2pledger.ledger.market.dealings.margin import call_margin
 from p2pledger.ledger.market.dealings.market_claims import pay_claims
+from p2pledger.ledger.market.dealings.netting.closing import (
+    close_cycle,
+    close_out_member,
+    pay_out_before_record_days,
+    settle_or_net,
+)
 from p2pledger.ledger.market.dealings.offers import expire_offer
 from p2pledger.ledger.market.dealings.order_rules import expire_order
 from p2pledger.ledger.market.dealings.payments import retry_payment
 from p2pledger.ledger.market.dealings.servicing import pay_holders, record_holders
-from p2pledger.ledger.market.dealings.settlement import settle_due
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -51,8 +56,10 @@ class Handler(Protocol):
 
 HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
     {
-        DueKind.SETTLE: settle_due,
-        DueKind.RECYCLE: settle_due,
+        DueKind.SETTLE: settle_or_net,
+        DueKind.RECYCLE: settle_or_net,
+        DueKind.CYCLE: close_cycle,
+        DueKind.DEFAULT: close_out_member,
         DueKind.ASSESS_PENALTIES: assess_penalties,
         DueKind.COLLECT_PENALTIES: collect_penalties,
         DueKind.OFFER_EXPIRY: expire_offer,
@@ -87,12 +94,13 @@ NOTHING_DUE: Final = DueDone(0)
 def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> DueDone:
     """Does what is due at the block's time. In bulk the core settles what is plain, and the handlers do the rest."""
     first = Books(branch)
+    pay_out_before_record_days(first, place)
     end_record_days(first, place)
     first.post(branch)
     budget = place.spec.parameters.due_per_block
     spent = 0
     dropped: list[DueItem] = []
-    told: list[object] = []
+    told: list[object] = first.told
     while spent < budget:
         if in_bulk:
             cost, settled = branch.settle_due(place.height, place.time_ms, budget - spent)

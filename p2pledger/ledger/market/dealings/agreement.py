@@ -28,6 +28,7 @@ from collections.abc import Sequence
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.markets import first_attempt_ms
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
 from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.dealings import matching
@@ -188,7 +189,7 @@ def match_instruction(books: Books, place: BlockContext, identifier: bytes, row:
     """It is matched: from now on it is due at the settlement times of its calendar, from its day on."""
     calendar = require_calendar(books, row.calendar)
     row = moved_on(books, row)
-    due_ms = calendar.next_settlement_ms(row.effective_day, place.time_ms)
+    due_ms = first_attempt_ms(books, calendar, row.effective_day, place.time_ms)
     row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
     reason = waiting_reason(calendar, row, place.time_ms)
     put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule=""))

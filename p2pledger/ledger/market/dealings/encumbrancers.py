@@ -13,6 +13,7 @@ from typing import Final, Protocol
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.ledger.market.conditions.markets import market_key_of
 from p2pledger.ledger.market.dealings.contracts import ContractRow
 from p2pledger.ledger.market.dealings.escrow import pass_on
 from p2pledger.ledger.market.dealings.instructions import takers_of
@@ -65,6 +66,8 @@ ENCUMBRANCERS: Final[tuple[Encumbrancer, ...]] = (
     Encumbrancer("offer", Bucket.ESCROWED, Table.OFFERS, withdraw=withdraw_for_order),
     Encumbrancer("escrow", Bucket.ESCROWED, Table.ESCROWS, pass_title=pass_on),
     Encumbrancer("payment", Bucket.PENDING, Table.PAYMENTS, withdraw=cancel_for_order),
+    Encumbrancer("cycle", Bucket.PAID_IN, Table.NETTING, key=market_key_of),
+    Encumbrancer("market", Bucket.PLEDGED, Table.NETTING, key=market_key_of),
     Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),
     Encumbrancer("contract", Bucket.PLEDGED, Table.CONTRACTS, key=ContractRow.key),
 )

@@ -12,7 +12,7 @@ moments are those of the principle of settlement finality: *entry* (all legs are
 (settled).
 
 At any time an instruction has one item in the queue of due work (``due.py``): its expiry while it is not matched, its
-next attempt to settle from then on.
+next attempt to settle from then on. Only while a netting cycle closes over it, the cycle's item stands for it.
 """
 
 from __future__ import annotations
@@ -326,9 +326,11 @@ def require_participant(books: Books, identifier: bytes, account: bytes) -> Affi
 
 
 def require_open(row: InstructionRow) -> None:
-    """``instruction_closed`` where nothing can happen to it any more."""
+    """``instruction_closed`` where nothing can happen to it any more; ``cycle_closed`` while a cycle has it."""
     if not row.is_open:
         raise Refused(Reason.INSTRUCTION_CLOSED, str(row.reason))
+    if row.due_kind == DueKind.CYCLE:
+        raise Refused(Reason.CYCLE_CLOSED, "the instruction is in a cycle that is closing")
 
 
 def require_revocable(row: InstructionRow) -> None:

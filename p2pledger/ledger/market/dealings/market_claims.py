@@ -69,7 +69,7 @@ def note_claims(
             action = require_action(books, identifier)
             if not brings_claim(action, row.trade_day, row.settle_day, place.time_ms):
                 continue
-            is_bought_without = action.status is ActionStatus.ANNOUNCED
+            is_bought_without = not action.is_recorded_by(place.time_ms)
             debtor, creditor = (leg.taker, leg.giver) if is_bought_without else (leg.giver, leg.taker)
             key = MarketClaim.key(instruction, index.to_bytes(4, "big"), identifier)
             books.put(MarketClaim, key, MarketClaim(debtor, creditor, leg.amount))

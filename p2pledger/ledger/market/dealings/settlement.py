@@ -86,6 +86,7 @@ __all__ = [
     "RULES",
     "LegRefused",
     "SettlementForecast",
+    "judge_instruction",
     "mark_failing",
     "mark_settled",
     "settle_due",
@@ -160,6 +161,13 @@ def _require_lockable(books: Books, place: BlockContext, row: InstructionRow) ->
     _require_ready(place, row)
     calendar = require_calendar(books, row.calendar)
     return calendar, _locked_day(calendar, row, place)
+
+
+def judge_instruction(books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+    """Refused unless it may settle now, whatever its givers hold. Returns whether guards stand anywhere."""
+    calendar, day = _require_lockable(books, place, row)
+    _require_opened(place, row.calendar, calendar.opening_ms(day))
+    return _judged(books, place, row, legs)
 
 
 def lock_instruction(

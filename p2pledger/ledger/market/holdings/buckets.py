@@ -82,11 +82,11 @@ FACTS: Final[Mapping[Bucket, Fact]] = MappingProxyType(
             "the payment: made, cancelled by the payer, or expired",
         ),
         Bucket.PAID_IN: Fact(
-            "paid in by an issuer for the holders of an asset",
-            "account, until the holders are paid",
+            "paid in by an issuer for the holders of an asset, or by a net debtor for a cycle",
+            "account, until it is paid out",
             "account",
-            "none: it is money",
-            "the corporate action: paid, or withdrawn",
+            "account",
+            "the corporate action: paid, or withdrawn; the cycle",
         ),
         Bucket.PLEDGED: Fact(
             "pledged for what the holder owes under a contract",

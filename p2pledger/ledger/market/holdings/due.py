@@ -34,6 +34,8 @@ class DueKind(IntEnum):
     PAY_CLAIMS = 11
     BOND = 12
     MARGIN = 13
+    CYCLE = 14
+    DEFAULT = 15
     ASSESS_PENALTIES = 23
     COLLECT_PENALTIES = 24
 

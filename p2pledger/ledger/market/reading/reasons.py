@@ -221,6 +221,8 @@ class Standing:
         if not told:
             told = f"{who} lacked {asset_text(leg.asset)}"
             told += ", and has enough by now" if self._read.scope.may_read(leg.giver, leg.asset) else ""
+        if cause := _without_leg(row.rule):
+            told += f" ({cause})"
         return _Reason(str(row.reason), told, (leg.giver,))
 
     def _unmatched(self) -> _Reason:

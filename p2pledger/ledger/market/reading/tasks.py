@@ -20,6 +20,7 @@ from p2pledger.ledger.market.reading.breaks import break_text, breaks_of
 from p2pledger.ledger.market.reading.contracts import margin_needs, needed_by, untold_text
 from p2pledger.ledger.market.reading.fails import buy_in_tasks, debt_tasks, price_tasks
 from p2pledger.ledger.market.reading.income import lacking, missing_text, unpaid_actions
+from p2pledger.ledger.market.reading.netting import is_funded_net, netting_tasks
 from p2pledger.ledger.market.reading.reasons import Standing, moved_text
 from p2pledger.ledger.market.reading.shortages import given_by, lacks_text, short_line
 from p2pledger.ledger.tables import Table, register_of
@@ -61,6 +62,7 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
             lines += _payment_tasks(read, item.reference, accounts)
         elif item.kind is DueKind.PAY_CLAIMS:
             lines += _claim_tasks(read, item, accounts)
+    lines += netting_tasks(read, accounts)
     lines += _funding_tasks(read, accounts)
     lines += price_tasks(read, assessments, accounts)
     lines += debt_tasks(read, accounts)
@@ -106,7 +108,7 @@ def _instruction_tasks(
             yield TaskLine("set_hold", identifier, account, deadline_ms, f"{about} is held back by you")
         if row.cancels and not said.cancels and row.matched is Matched.MATCHED:
             yield TaskLine("cancel", identifier, account, deadline_ms, f"{about} is asked to be cancelled")
-    if takes_part and row.matched is Matched.MATCHED:
+    if takes_part and row.matched is Matched.MATCHED and not is_funded_net(read, row):
         yield from _cover_tasks(read, identifier, row, about, accounts, left)
 
 

@@ -22,6 +22,7 @@ from p2pledger.ledger.market.reading import (
     income,
     instructions,
     money_supply,
+    netting,
     settled,
     shortages,
     tasks,
@@ -61,6 +62,10 @@ VIEWS: Final = MappingProxyType[str, tuple[int, Callable[[Reading, Fields], Reco
         "penalties": (2, fails.penalties),
         "settled": (2, settled.settled),
         "readers": (0, directory.readers),
+        "netting": (1, netting.netting),
+        "cycle_nets": (4, netting.cycle_nets),
+        "cycle_legs": (4, netting.cycle_legs),
+        "losses": (2, netting.losses),
         "actions": (1, income.actions),
         "income": (1, income.income),
         "contracts": (1, contracts.contracts),
@@ -70,6 +75,7 @@ VIEWS: Final = MappingProxyType[str, tuple[int, Callable[[Reading, Fields], Reco
 """name -> (number of arguments, the function). A statement never changes: whoever tells more has a view of his own."""
 
 _OPERATIONS: Final = ListOf("operations", Blob("operation", 1, 65_536), 1, 256)
+_CYCLE: Final = (Text("market", 1, 16), Number("cycle", 0, 2**32 - 1))
 _PAGE: Final = (Reference("after", optional=True), Number("limit", 0, PAGE))
 ARGUMENTS: Final = MappingProxyType[str, Form](
     {
@@ -105,6 +111,10 @@ ARGUMENTS: Final = MappingProxyType[str, Form](
         "penalties": (Account("party"), Blob("after", 0, PART_KEY_WIDTH)),
         "settled": (Number("height"), Number("skip")),
         "readers": (),
+        "netting": (Text("market", 1, 16),),
+        "cycle_nets": (*_CYCLE, Account("party", optional=True), Blob("after", 0, 48)),
+        "cycle_legs": (*_CYCLE, Switch("removed"), Blob("after", 0, 40)),
+        "losses": (Text("market", 1, 16), Account("member")),
         "actions": (AssetName("asset"),),
         "income": (Account("party"),),
         "contracts": (Account("party"),),

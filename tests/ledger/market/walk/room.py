@@ -66,6 +66,7 @@ from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.instructions import Leg, Origin
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.market.money import MoneyKind
+from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RoleNumber, Tier
 from p2pledger.primitives.names import AssetKind, account_opened, asset_id, asset_text, isin_is_valid
@@ -86,7 +87,7 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
-from tests.ledger.market.walk import fails
+from tests.ledger.market.walk import fails, netting
 from tests.ledger.market.walk.stage import (
     COINS,
     CUSTODY,
@@ -277,6 +278,8 @@ class Room:
         not have it, a calendar is set instead."""
         if kind.rules_version > self.stage.rules_version:
             kind = SetCalendar
+        if kind in NETTING_OPERATIONS:
+            return netting.drawn(self, kind)
         if kind in FAIL_OPERATIONS:
             return fails.draw(self, kind)
         operation = getattr(self, operation_name(kind))()

@@ -87,6 +87,10 @@ class Market(RuleBasedStateMachine):
         self._step(chance, 65, 79)
 
     @rule(chance=CHANCE)
+    def net_and_default(self, chance: int) -> None:
+        self._step(chance, 96, 103)
+
+    @rule(chance=CHANCE)
     def order_and_escrow(self, chance: int) -> None:
         self._step(chance, 80, 95)
 

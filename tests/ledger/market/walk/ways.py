@@ -56,7 +56,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.transactions import Issue, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.transactions import Lock as LockUnits
-from tests.ledger.market.walk import fails
+from tests.ledger.market.walk import fails, netting
 
 FREE, LOCKED, SETTLING, ESCROWED, PENDING, PAID_IN, PLEDGED = Bucket
 Spot = tuple[bytes, bytes, Bucket, bytes]
@@ -158,6 +158,8 @@ class _Walked:
         return self.after.row(kind, row_key) if row is None else row
 
     def ways(self, due: Sequence[DueItem]) -> Ways:
+        if due:
+            netting.add_due_work(self.found, self.before, self.after, self.spots)
         for part in fails.new_parts(self.before, self.after):
             self._settlement(part)
         fails.penalties_paid(self.before, self.after, self.found)
@@ -185,6 +187,7 @@ class _Walked:
 
     def _act(self, act: Operation) -> None:
         ways = self.found
+        netting.add_act(ways, self.after, self.spots, act)
         match act:
             case Transfer():
                 ways.leave(act.asset, act.source, FREE, act.amount)

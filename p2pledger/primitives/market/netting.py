@@ -1,0 +1,133 @@
+"""Netting: how a market settles, who its members are, what covers their debts, and what happens when one fails.
+
+A *market* is the calendar that its instructions name. Rules: ``ledger/market/dealings/netting/``; docs/netting.md.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Annotated, ClassVar, Final, TypeAlias
+
+from p2pledger.primitives.field_types import Account, Amount, AssetName, TimeOfDay
+from p2pledger.primitives.forms import ASCENDING, OPTIONAL, Operation, counted, within
+from p2pledger.primitives.market.contracts import Eligible
+
+__all__ = [
+    "NETTING_OPERATIONS",
+    "CloseCycle",
+    "DeclareDefault",
+    "JoinMarket",
+    "LeaveMarket",
+    "NettingMode",
+    "PostCover",
+    "SetNetting",
+    "WithdrawCover",
+]
+
+_Market: TypeAlias = Annotated[str, within(1, 16)]
+
+
+class NettingMode(IntEnum):
+    """What is netted: nothing, cash, or both cash and securities (models 1, 2 and 3 of delivery versus payment)."""
+
+    GROSS = 0
+    CASH = 1
+    BOTH = 2
+
+
+@dataclass(frozen=True, slots=True)
+class SetNetting(Operation):
+    """Says how the instructions of a market settle. While the market has members, only its times can change."""
+
+    code: ClassVar[int] = 96
+    rules_version: ClassVar[int] = 4
+    by: Account
+    market: _Market
+    """The name of its calendar."""
+    mode: NettingMode
+    times: Annotated[tuple[TimeOfDay, ...], within(0, 96), ASCENDING] = ()
+    """When cycles close, in addition to the settlement time of the calendar."""
+    money: Annotated[AssetName, OPTIONAL] = b""
+    """The money of caps, cover and claims. A market needs one to have members."""
+    central_counterparty: Annotated[Account, OPTIONAL] = b""
+    eligible: Annotated[tuple[Eligible, ...], within(0, 16)] = ()
+    """What counts as cover in addition to the money."""
+    publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
+    """Whose prices count: the first who has one."""
+    greatest_age: Annotated[int, within(0, 10_000)] = 0
+    """For how many days after its own a price counts."""
+
+
+@dataclass(frozen=True, slots=True)
+class JoinMarket(Operation):
+    """Makes an account a member of a market, or changes its cap. The member and the market's operator both sign."""
+
+    code: ClassVar[int] = 97
+    rules_version: ClassVar[int] = 4
+    account: Account
+    market: _Market
+    money: AssetName
+    cap: Annotated[Amount, counted(of="money")] = 0
+    """The cover that it must keep. Where cash alone is netted, also the most that it may owe."""
+    terms: Annotated[int, within(1, 2**32 - 1)] = 1
+    """The version of the market's terms that it agrees to."""
+
+
+@dataclass(frozen=True, slots=True)
+class PostCover(Operation):
+    """Pledges money or eligible securities for what an account owes as a member of a market."""
+
+    code: ClassVar[int] = 98
+    rules_version: ClassVar[int] = 4
+    account: Account
+    market: _Market
+    asset: AssetName
+    amount: Amount
+
+
+@dataclass(frozen=True, slots=True)
+class WithdrawCover(Operation):
+    """Takes back cover that the account's cap does not need."""
+
+    code: ClassVar[int] = 99
+    rules_version: ClassVar[int] = 4
+    account: Account
+    market: _Market
+    asset: AssetName
+    amount: Amount
+
+
+@dataclass(frozen=True, slots=True)
+class CloseCycle(Operation):
+    """Closes the open cycle of a market before its time."""
+
+    code: ClassVar[int] = 100
+    rules_version: ClassVar[int] = 4
+    market: _Market
+    cycle: Annotated[int, within(1, 2**32 - 1)]
+    """Its number."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeclareDefault(Operation):
+    """Declares that a member has failed. Its open trades are closed out, and its cover goes to its creditors."""
+
+    code: ClassVar[int] = 101
+    rules_version: ClassVar[int] = 4
+    account: Account
+    market: _Market
+
+
+@dataclass(frozen=True, slots=True)
+class LeaveMarket(Operation):
+    """Ends a membership and returns its cover. The member and the market's operator both sign."""
+
+    code: ClassVar[int] = 102
+    rules_version: ClassVar[int] = 4
+    account: Account
+    market: _Market
+
+
+NETTING_OPERATIONS: Final = (SetNetting, JoinMarket, PostCover, WithdrawCover, CloseCycle, DeclareDefault, LeaveMarket)
+"""Codes 96 to 102."""

@@ -1,0 +1,17 @@
+"""A short walk that dwells on netting."""
+
+from p2pledger.primitives.forms import operation_name
+from p2pledger.primitives.market.netting import NETTING_OPERATIONS, CloseCycle, JoinMarket
+from tests.ledger.market.walk.room import KINDS, SeededDice
+from tests.ledger.market.walk.tally import Tally
+from tests.ledger.market.walk.walker import Walker
+
+
+def test_the_walk_meets_all_of_netting() -> None:
+    walker = Walker.on("pos", SeededDice.of(17), Tally())
+    for step in range(120):
+        walker.operate((*NETTING_OPERATIONS, CloseCycle, JoinMarket) if step % 4 else KINDS)
+    walker.finish()
+    wanted = {*map(operation_name, NETTING_OPERATIONS), "cycle", "default"}
+    wanted |= {"bad_netting", "cap_without_cover", "cycle_closed"}
+    assert not wanted & {line.split()[-1] for line in walker.tally.missing()}
