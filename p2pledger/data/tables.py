@@ -345,7 +345,7 @@ _ALL: Final = (
     DataTable("instructions", "an instruction after a block that changed it", _INSTRUCTION, _instructions),
     DataTable(
         "legs",
-        "a leg of an instruction, when it was entered",
+        "a leg of an instruction at its entry, and its rest after each partial settlement",
         "instruction_id leg_index asset amount from_account from_party to_account to_party",
         _legs,
     ),

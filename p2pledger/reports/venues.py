@@ -13,9 +13,11 @@ from functools import lru_cache, partial
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.ledger.market.dealings.fails.parts import Pieces
 from p2pledger.ledger.market.dealings.instructions import InstructionRow
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.instructions import concerns
+from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.reports.names import party_text
 from p2pledger.reports.outcomes import Timeline
@@ -55,7 +57,15 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
     def calendar_at(name: str, height: int) -> CalendarRow:
         return require_calendar(Books(past.index.at(height)), name)
 
+    # A part is no first outcome of its trade, and a block has those of its allocations.
+    left_out: set[bytes] = set()
+    for key, pieces in read.books.rows(Pieces):
+        left_out.update(part_id(key[1:33], number + 1) for number in range(pieces.parts))
+        if pieces.allocations:
+            left_out.add(key[1:33])
     for key, row in read.books.rows(InstructionRow):
+        if key in left_out:
+            continue
         if row.origin is not Origin.VENUE or 0 < row.final.height <= after or not concerns(read, key, row):
             continue
         timeline, venue = Timeline(past, key, row, read.place.height), named(row.by)
