@@ -25,11 +25,12 @@ from typing import Final
 from p2pledger.api.client import Client, RequestFailed
 from p2pledger.api.events import Changed, Events, Moved
 from p2pledger.api.index import earlier, index_of
-from p2pledger.api.ledger import Ledger
+from p2pledger.api.ledger import Ledger, all_decimals
 from p2pledger.primitives.dates import day_text
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.history import Moment
 from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.statements import PositionLine
 from p2pledger.primitives.typed_times import read_day
 
 __all__ = ["AccountStatement", "Balance", "Line", "Span", "account_statement"]
@@ -167,19 +168,24 @@ async def account_statement(
         if refusal.code != "not_entitled":
             raise
         only = asset  # Issuers and depositories may see what he has of their assets, and nothing else.
+    openings = [(span.opening.height, span.registers) for span in spans]
+    closings = [(span.closing.height, span.registers) for span in spans]
+    if only:  # Such a reader learns the accounts of a party from its holdings.
+        seen = await _held(client, accounts, asset, [*openings, *closings])
+        accounts = tuple(dict.fromkeys([subject, *(place[0] for place in seen)]))
     with closing(sqlite3.connect("")) as file:
         file.executescript(_TABLES)
         called = {held.hex(): name for name, held in names.accounts.items()}
         moved: defaultdict[_Place, Decimal] = defaultdict(Decimal)
-        heights = min(span.opening.height for span in spans), max(span.closing.height for span in spans)
+        lowest = min((height for height, _ in openings), default=0)
+        highest = max((height for height, _ in closings), default=0)
         for account in accounts:
-            events = ledger.events(account.hex(), asset=only, after=heights[0], until=heights[1])
-            await _gather(events, account, asset, spans, called, file, moved)
-        before = await _held(client, subject, asset, [(span.opening.height, span.registers) for span in spans])
-        after = await _held(client, subject, asset, [(span.closing.height, span.registers) for span in spans])
-        balances = []
+            with closing(ledger.events(account.hex(), asset=only, after=lowest, until=highest)) as events:
+                await _gather(events, account, asset, spans, called, file, moved)
+        before, after = await _held(client, accounts, asset, openings), await _held(client, accounts, asset, closings)
+        balances, decimals = [], await all_decimals(client)  # An asset may be younger than ``names``.
         for place in sorted({*before, *moved, *after}):
-            nothing = Decimal(0).scaleb(-names.decimals[asset_id(place[1])])
+            nothing = Decimal(0).scaleb(-decimals[asset_id(place[1])])
             balances.append(Balance(*place, *(each.get(place, nothing) for each in (before, moved, after))))
         yield AccountStatement(file, spans, balances)
 
@@ -196,12 +202,15 @@ async def _spans(client: Client, registers: Sequence[bytes], first: int, last: i
     """One for all registers whose days end with the same blocks."""
     index = await index_of(client)
     found: defaultdict[tuple[Moment, Moment], list[bytes]] = defaultdict(list)
-    newest = await index.moment((await client.status()).final_height)
-    for register in registers:
-        opening = await index.moment(day_text(first - 1) if first else 0, register=register)
-        end = newest if last is None else await index.moment(day_text(last), register=register)
-        found[opening, end].append(register)
-    index.hang_up()
+    try:
+        newest = await index.moment((await client.status()).final_height)
+        for register in registers:
+            opening = await index.moment(day_text(first - 1) if first else 0, register=register)
+            end = newest if last is None else await index.moment(day_text(last), register=register)
+            # A day that has not begun opens with the newest block, which may have come since.
+            found[opening if opening.height <= end.height else end, end].append(register)
+    finally:
+        index.hang_up()
     return [Span(*moments, tuple(those)) for moments, those in found.items()]
 
 
@@ -259,18 +268,27 @@ def _kept_for(event: Moved, called: Mapping[str, str]) -> str:
 
 
 async def _held(
-    client: Client, subject: bytes, asset: str, ends: Sequence[tuple[int, Sequence[bytes]]]
+    client: Client, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[int, Sequence[bytes]]]
 ) -> defaultdict[_Place, Decimal]:
     """What the state says: of the assets of some registers at one height, of others at another."""
     held: defaultdict[_Place, Decimal] = defaultdict(Decimal)
     for height, those in ends:
+        lines: list[PositionLine] = []
         async with earlier(client, height) as past:
-            try:
-                lines = (await past.positions(subject)).statement.lines
-            except RequestFailed as refusal:
-                if refusal.code != "unknown_account":
-                    raise
-                continue  # It was not there yet.
+            # A party answers for the accounts that it had then. One that was registered later answers for itself.
+            answered: set[bytes] = set()
+            for account in accounts:
+                if account in answered:
+                    continue
+                try:
+                    told = (await past.positions(account)).statement.lines
+                except RequestFailed as refusal:
+                    # It was not there yet, or held nothing that he may read. Its events refuse a stranger.
+                    if refusal.code not in ("unknown_account", "not_entitled"):
+                        raise
+                    continue
+                lines += [line for line in told if line.account not in answered]
+                answered.update(line.account for line in told)
         for line in lines:
             if line.asset[12:] in those and asset in ("", asset_text(line.asset)):
                 for part in line.buckets:

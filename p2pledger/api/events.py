@@ -200,6 +200,12 @@ class Events:
             if events:
                 return events
 
+    def close(self) -> None:
+        """Ends the session with the index, which otherwise lasts as long as the client. Reading on opens another."""
+        if self._index is not None:
+            self._index.hang_up()
+            self._index = None
+
     async def _learn(self, *, fresh: bool) -> Names:
         names = await self._names_of(fresh)
         if fresh or not self._assets:

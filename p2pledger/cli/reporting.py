@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import csv
 import io
 import json
+import re
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -18,9 +18,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2pledger.cli.output import say, table
-from p2pledger.cli.statement import _cell as as_text
 from p2pledger.primitives.dates import day_text, time_text
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.shown import plain_of
 
 if TYPE_CHECKING:
@@ -35,10 +34,11 @@ ToOption = Annotated[
 ]
 CsvOption = Annotated[bool, typer.Option("--csv", help="For a spreadsheet, on stdout.")]
 
+_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
 _PAGE: Final = 1_000
 """Lines of a table below one heading: so many are in memory at once."""
-_PATIENCE_S: Final = 3.0
-"""For an index that is behind its node."""
+_PATIENCE_S: Final = 10.0
+"""For an index that is starting, or behind its node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,26 +62,42 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
     from p2pledger.cluster.consortium import Consortium, load_genesis
     from p2pledger.reports.period import period_of, reading_at
     from p2pledger.server.config import load_keypair
-    from p2pledger.server.index.past import Past
     from p2pledger.web.shelf import folder_of
 
     load_genesis(directory)  # Its error says that there is no cluster.
     folder = folder_of(directory, node)
     keypair = Consortium.load(directory).keypair(member) if member else load_keypair(folder)
-    with closing(Past.beside(folder)) as past:
+    with closing(_past_of(folder)) as past:
         final, until_s = past.finals.newest(), time.monotonic() + _PATIENCE_S
         while past.index.height < final and time.monotonic() < until_s:
             time.sleep(0.02)
-        if past.index.height < 0:
-            raise InvalidInput("the index is still empty", hint="Try again when its node has run", code="no_index")
-        if past.index.height < final:
-            say(f"the index has reached height {past.index.height} of {final}; later blocks are left out")
-        after, height = period_of(past, first, last)
+        reached = past.index.height
+        after, height = period_of(past, first, last) if reached >= 0 else (0, reached)
+        if reached <= height < final:  # The period may go on in blocks that the index lacks.
+            what = f"the index has reached height {reached} of {final}"
+            raise P2PLedgerError(
+                what, hint="Let its node run and ask again, or give an earlier --at", code="index_behind"
+            )
         read = reading_at(past, height, past.reader(keypair.public_key, member))
         since = f"after height {after}, " if first else ""
         whose = "" if read.scope.reads_all else f"; only what {member} may read"
         say(f"{since}up to height {height}, {time_text(read.place.time_ms)}{whose}")
         yield Source(past, read, after)
+
+
+def _past_of(folder: Path) -> Past:
+    """Waits for the index of a node that has only just started."""
+    from p2pledger.server.index.past import Past
+    from p2pledger.storage.errors import StorageFailed
+
+    until_s = time.monotonic() + _PATIENCE_S
+    while True:
+        try:
+            return Past.beside(folder)
+        except StorageFailed as error:
+            if error.code != "no_index" or time.monotonic() > until_s:
+                raise
+        time.sleep(0.1)
 
 
 def one_format(as_json: bool, as_csv: bool) -> str:
@@ -145,10 +161,16 @@ def _cell(value: Any, name: str, *, is_short: bool) -> str | Decimal:
 
 def print_csv(titles: Sequence[str], rows: Iterable[Sequence[str | Decimal]]) -> None:
     """UTF-8 with a byte order mark, whatever the terminal has. Texts stay texts in a spreadsheet."""
+    from p2pledger.data.formats import text_cell
+
+    def cell(value: str | Decimal) -> str:
+        if isinstance(value, Decimal):
+            return f"{value:f}"
+        return value if not value or _DATE.fullmatch(value) else text_cell(value)
+
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8")
-    sys.stdout.write("\ufeff")
-    writer = csv.writer(sys.stdout)
-    writer.writerow(titles)
-    writer.writerows([as_text(each) if isinstance(each, str) else f"{each:f}" for each in row] for row in rows)
+    sys.stdout.write(f"\ufeff{','.join(titles)}\r\n")
+    for row in rows:
+        sys.stdout.write(",".join(map(cell, row)) + "\r\n")
     sys.stdout.flush()

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import csv
 import json
-import re
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -16,7 +14,9 @@ import typer
 from p2pledger.cli.names import account_named_by, known_names
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, say, table
+from p2pledger.cli.reporting import CsvOption, one_format, print_csv
 from p2pledger.cli.views import LookOption, WhoArgument, time_text
+from p2pledger.primitives.shown import visible
 
 if TYPE_CHECKING:
     from p2pledger.api.account_statement import AccountStatement, Balance, Line
@@ -38,7 +38,7 @@ def statement(
     first: Annotated[str, typer.Option("--from", metavar="DAY", help="The first day, such as 2026-03-01.")],
     last: Annotated[str, typer.Option("--to", metavar="DAY", help="The last day; up to now if not given.")] = "",
     asset: Annotated[str, typer.Option("--asset", help="Only this asset, such as CNY@ICBC.")] = "",
-    as_csv: Annotated[bool, typer.Option("--csv", help="For a spreadsheet, on stdout.")] = False,
+    as_csv: CsvOption = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -59,6 +59,7 @@ def statement(
     from p2pledger.cluster.remote import Remote, require_asset
     from p2pledger.primitives.names import asset_id
 
+    show = {"json": _print_json, "csv": _print_csv, "table": _print}[one_format(as_json, as_csv)]
     remote = Remote(directory)
 
     async def run() -> bool:
@@ -68,7 +69,7 @@ def statement(
                 require_asset(names.decimals, asset_id(asset))
             account = account_named_by(names, who)
             async with account_statement(client, account, first, last, asset=asset) as found:
-                (_print_json if as_json else _print_csv if as_csv else _print)(found, _called(names))
+                show(found, _called(names))
                 _say(who, found)
                 return not found.faults
 
@@ -103,7 +104,7 @@ def _print(found: AccountStatement, called: dict[bytes, str]) -> None:
     place, moved = next(lines, (None, iter(())))
     for holding, parts in groupby(found.balances, lambda each: (each.account, each.asset)):
         balances = list(parts)
-        print(f"{balances[0].asset}  {called.get(holding[0], holding[0].hex())}")
+        print(f"{balances[0].asset}  {visible(called.get(holding[0], holding[0].hex()))}")
         rows = _ends("opening", ((each.bucket, each.opening) for each in balances))
         if place == holding:
             while page := list(islice(moved, _PAGE - len(rows))):
@@ -135,28 +136,21 @@ def _row(line: Line) -> tuple[str, ...]:
 
 def _print_csv(found: AccountStatement, called: dict[bytes, str]) -> None:
     """For spreadsheets: in each bucket the opening balance and all amounts make the closing one."""
-    writer = csv.writer(sys.stdout)
-    sys.stdout.write("\ufeff")  # Without it some of them take Chinese names for something else.
-    writer.writerow(_COLUMNS)
+    print_csv(_COLUMNS, _csv_rows(found, called))
 
-    def ends(what: str, balances: Iterable[tuple[Balance, Decimal]]) -> None:
-        for each, balance in balances:
-            name = called.get(each.account, each.account.hex())
-            writer.writerow((_cell(name), each.asset, what, "", "", "", "", "", each.bucket, "", f"{balance:f}", ""))
 
-    ends("opening", ((each, each.opening) for each in found.balances))
+def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tuple[str | Decimal, ...]]:
+    def end(what: str, each: Balance, balance: Decimal) -> tuple[str | Decimal, ...]:
+        name = called.get(each.account, each.account.hex())
+        return name, each.asset, what, "", "", "", "", "", each.bucket, "", balance, ""
+
+    yield from (end("opening", each, each.opening) for each in found.balances)
     for line in found.lines():
         name = called.get(line.account, line.account.hex())
-        words = _cell(line.what), _cell(line.counterparty), _cell(line.reference), line.bucket
-        amounts = f"{line.amount:f}", f"{line.balance:f}"
-        moment = time_text(line.time_ms).removesuffix(" UTC"), line.height
-        writer.writerow((_cell(name), line.asset, "movement", *moment, *words, *amounts, line.transaction.hex()))
-    ends("closing", ((each, each.closing) for each in found.balances))
-
-
-def _cell(text: str) -> str:
-    """Words of others as text: a spreadsheet would compute what begins so."""
-    return f"'{text}" if re.match(r"\s*[=+\-@\t\r＝＋－＠]", text) else text
+        words = line.what, line.counterparty, line.reference, line.bucket
+        moment = time_text(line.time_ms).removesuffix(" UTC"), Decimal(line.height)
+        yield name, line.asset, "movement", *moment, *words, line.amount, line.balance, line.transaction.hex()
+    yield from (end("closing", each, each.closing) for each in found.balances)
 
 
 def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:

@@ -16,7 +16,7 @@ from p2pledger.data.source import pages
 from p2pledger.data.tables import DataTable
 from p2pledger.primitives.dates import day_text, time_text
 
-__all__ = ["FORMATS", "as_read", "csv_lines", "json_lines", "read", "write"]
+__all__ = ["FORMATS", "as_read", "csv_lines", "json_lines", "read", "text_cell", "write"]
 
 FORMATS: Final = ("parquet", "csv", "jsonl")
 
@@ -68,20 +68,20 @@ def json_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Iter
 
 def csv_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Iterator[str]:
     """RFC 4180, with the byte order mark by which spreadsheets know UTF-8."""
-    names = [column.name if column.name.isidentifier() else _text_cell(column.name) for column in columns]
+    names = [column.name if column.name.isidentifier() else text_cell(column.name) for column in columns]
     yield "\ufeff" + ",".join(names) + "\r\n"
     cells = [_CELLS.get(column.kind, str) for column in columns]
     for row in rows:
         yield ",".join(["" if value is None else cell(value) for cell, value in zip(cells, row, strict=True)]) + "\r\n"
 
 
-def _text_cell(value: Any) -> str:
+def text_cell(value: Any) -> str:
     """Always quoted: some spreadsheets also split at semicolons and tabs, and a formula could stand behind one."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     return ("\"'" if _NO_TEXT.match(text) else '"') + text.replace('"', '""') + '"'
 
 
-_CELLS: Final[Mapping[Kind, Callable[[Any], str]]] = {Kind.TEXT: _text_cell, Kind.FLAG: json.dumps}
+_CELLS: Final[Mapping[Kind, Callable[[Any], str]]] = {Kind.TEXT: text_cell, Kind.FLAG: json.dumps}
 
 
 def read(path: Path, table: DataTable) -> Iterator[Sequence[Any]]:

@@ -11,7 +11,8 @@ from typing import Final
 
 from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.running import State
-from p2pledger.ledger.market.dealings.contracts import ContractRow, pledges_of, running
+from p2pledger.ledger.market.dealings.contract_terms import running
+from p2pledger.ledger.market.dealings.contracts import ContractRow, pledges_of
 from p2pledger.ledger.market.dealings.instructions import InstructionRow, Matched, legs_of
 from p2pledger.ledger.market.dealings.payments import Payment, PaymentStatus
 from p2pledger.ledger.market.reading.access import Reading

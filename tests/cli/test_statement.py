@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import os
 import sqlite3
 from collections import Counter
 from collections.abc import Iterator
@@ -13,10 +14,14 @@ from decimal import Decimal
 
 import pytest
 
-from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.api.account_statement import account_statement
+from p2pledger.cluster.consortium import Consortium, MemberPlan
+from p2pledger.primitives.names import account_named, account_opened
+from p2pledger.primitives.policies import Policy
 from p2pledger.storage.index_reader import INDEX_FILE
 from p2pledger.sync import Cluster
 from tests.cli.commands import Command
+from tests.reports.conftest import at_noon
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 COMPUTED = "=1+1"
@@ -143,3 +148,39 @@ def test_movements_that_are_missing_are_noticed(p2pledger: Command, cluster: Clu
     done = p2pledger("statement", "broker-2", *DAYS, "--directory", cluster.directory)
     assert done.code == 1
     assert "DOES NOT ADD UP: free CNY@ICBC: 0.00 and movements of" in done.talk
+
+
+def test_accounts_that_joined_later_and_readers_of_one_asset(p2pledger: Command) -> None:
+    """An account had units before it was registered for the party; the bank may read only its own money."""
+    with Cluster(1, seed=7, index=True, processes=False, members=[MemberPlan("x;=1+1", ("broker",))]) as made:
+        ledger, place = made.ledger("broker-1"), ("--directory", made.directory)
+        key = Consortium.load(made.directory).keypair("broker-1").public_key
+        ledger.market.open(opener="broker-1", salt="00" * 16, policy=f"1 of {key.hex()}").check()
+        account = account_opened(account_named("broker-1"), bytes(16), Policy.of(key).values()).hex()
+        ledger.transfer("broker-2", account, CASH, "3.00").check()
+        tomorrow = str(at_noon(made))
+        ledger.market.register_account(
+            account=account, owner="broker-1", custodian="CSDC", tier="broker", kind="segregated"
+        ).check()
+        ledger.transfer(account, "x;=1+1", CASH, "1.00").check()
+        assert p2pledger("readers", "close", *place).code == 0
+        for options in (("--from", tomorrow), ("--from", TODAY, "--as", "ICBC", "--asset", CASH)):
+            done = p2pledger("statement", "broker-1", *options, "--json", *place)
+            assert done.code == 0, done.talk
+            assert [each["closing"] for each in done.values["balances"] if each["account"] == account] == ["2.00"]
+        stranger = p2pledger("statement", "broker-1", *DAYS, "--as", "broker-3", "--asset", CASH, "--json", *place)
+        assert stranger.values["code"] == "not_entitled"
+        assert ',"x;=1+1",' in p2pledger("statement", "broker-1", "--from", tomorrow, "--csv", *place).data
+
+
+def test_statements_leave_no_sessions_open(cluster: Cluster) -> None:
+    ledger = cluster.ledger("broker-1")
+
+    async def open_files_after(count: int) -> int:
+        for _ in range(count):
+            async with account_statement(ledger.inner.client, account_named("broker-4"), str(TODAY)):
+                pass
+        return len(os.listdir("/proc/self/fd"))
+
+    before = ledger.portal.call(open_files_after, 1)
+    assert ledger.portal.call(open_files_after, 10) < before + 8

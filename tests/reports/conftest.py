@@ -2,13 +2,16 @@
 
 import json
 from collections.abc import Iterator
+from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime, timedelta
+from functools import cache
+from io import BytesIO, TextIOWrapper
 from pathlib import Path
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
+from typer.main import get_command
 
 from p2pledger.cli.app import app
 from p2pledger.cluster.consortium import Consortium, MemberPlan
@@ -18,6 +21,8 @@ from tests.cli.commands import Done
 BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"
 LEI = "300300HARVESTFUND039"
 JUDGMENT = "ab" * 32
+commands = cache(get_command)
+"""Building the tree of commands takes longer than most of them."""
 
 
 @dataclass(frozen=True)
@@ -29,8 +34,12 @@ class Market:
         return str(self.first_day + timedelta(days=number))
 
     def run(self, *arguments: object) -> Done:
-        result = CliRunner().invoke(app, [*map(str, arguments), "-d", str(self.directory)], catch_exceptions=False)
-        return Done(result.exit_code, result.stdout, result.stderr)
+        data, talk = (TextIOWrapper(BytesIO(), "utf-8") for _ in range(2))
+        with redirect_stdout(data), redirect_stderr(talk), pytest.raises(SystemExit) as ended:
+            commands(app).main([*map(str, arguments), "-d", str(self.directory)], "p2pledger")
+        data.seek(0)
+        talk.seek(0)
+        return Done(ended.value.code, data.read(), talk.read())
 
     def lines(self, *arguments: object, of: str = "") -> list[Any]:
         """The lines of a command's JSON; ``of``: only these fields."""
