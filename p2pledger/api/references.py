@@ -17,6 +17,8 @@ __all__ = ["INSTRUCTION", "instruction_meant", "instruction_named"]
 
 INSTRUCTION: Final = "instruction"
 """The field by which operations name an instruction."""
+_MOST_PAGES: Final = 10
+"""Pages of instructions among which a mistyped reference is looked for."""
 _MOST_NAMED: Final = 5
 """Instructions that an error names."""
 
@@ -52,10 +54,11 @@ async def instruction_named(
     if len(lines) == 1:
         return lines[0].id
     if not lines:
+        near = await _nearest(client, text, party, by)
         raise InvalidInput(
             f"there is no instruction {text or repr(text)}",
             why="none has this reference, or an identifier that begins so",
-            hint="'p2pledger instruction list' shows references and identifiers",
+            hint=f"{near} 'p2pledger instruction list' shows references and identifiers".lstrip(),
             code="unknown_instruction",
         )
     found = [f"{line.id.hex()[:16]} by {names.name_of(line.by) or line.by.hex()[:16]}" for line in lines]
@@ -65,6 +68,19 @@ async def instruction_named(
         hint="Give the first digits of its identifier, or name who made it where there is --by",
         code="unknown_instruction",
     )
+
+
+async def _nearest(client: Questions, text: str, party: bytes, by: bytes) -> str:
+    """Which reference was meant, as a question; empty where none is near."""
+    from p2pledger.primitives.field_words import meant
+
+    known, after = set[str](), b""
+    for _ in range(_MOST_PAGES):
+        page = (await client.instruction_list(party, by=by, after=after, limit=500)).statement
+        known.update(each.line.reference for each in page.lines)
+        if not (after := page.next):
+            break
+    return meant(text, sorted(known - {""}))
 
 
 def _is_open(line: InstructionLine) -> bool:

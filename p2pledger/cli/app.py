@@ -26,6 +26,7 @@ from p2pledger.cli import (
     instructions,
     keys,
     market,
+    messages,
     money,
     orders,
     penalties,
@@ -40,6 +41,7 @@ from p2pledger.cli import (
     stake,
     statement,
     tasks,
+    trail,
     transactions,
     validators,
     venue,
@@ -84,6 +86,7 @@ app.add_typer(instructions.instruction_app, name="instruction", rich_help_panel=
 app.command(short_help="Show what waits for a party, and until when.", rich_help_panel=Heading.TRADE)(tasks.tasks)
 app.add_typer(penalties.app, name="penalties", rich_help_panel=Heading.TRADE)
 app.add_typer(market.app, name="market", rich_help_panel=Heading.TRADE)
+app.add_typer(messages.app, name="message", rich_help_panel=Heading.TRADE)
 contract.app.command("agree")(agreements.agree)
 contract.app.command()(agreements.service)
 contract.app.command("list")(agreements.listed)
@@ -112,6 +115,8 @@ app.command(short_help="List mirrors that do not agree with their registers.", r
     tasks.breaks
 )
 app.add_typer(venue.venue_app, name="venue", rich_help_panel=Heading.OVERSEE)
+auditing.app.command(short_help="Show who did what, by which authority.")(trail.trail)
+auditing.app.command(short_help="Check the proof of a trail offline.")(trail.verify)
 app.add_typer(auditing.app, name="audit", rich_help_panel=Heading.OVERSEE)
 app.add_typer(reports.app, name="report", rich_help_panel=Heading.OVERSEE)
 

@@ -174,6 +174,14 @@ class Inbox:
         """The message that became an instruction."""
         return next(iter(self._select("instruction = ? ORDER BY number LIMIT 1", instruction)), None)
 
+    def mark_sent(self, number: int, tx_id: str) -> None:
+        """It is about to be submitted."""
+        self._run(
+            "UPDATE messages SET status = 'open', code = '', tx_id = ?, changed_ms = ?, instruction = x'', "
+            "reason = 'it was sent to the ledger and may have entered; a retry finds out' WHERE number = ?",
+            *(tx_id, _now_ms(), number),
+        )
+
     def mark_entered(self, number: int, tx_id: str, account: bytes, instruction: bytes) -> Message:
         """It is on the ledger."""
         self._run(

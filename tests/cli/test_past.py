@@ -76,7 +76,8 @@ def deal(ledger: Ledger) -> str:
 
 @pytest.mark.slow
 def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cluster: Cluster) -> None:
-    of_nodes = {name for name in with_at(get_command(app)) if not name.startswith("report ")}  # Reports read files.
+    # Reports read files, and messages are XML: their own tests ask them about the past.
+    of_nodes = {name for name in with_at(get_command(app)) if not name.startswith(("report ", "message "))}
     assert of_nodes == set(ASKED), "say here how a new command is asked"
     ledger, place = cluster.ledger("broker-1"), ("--directory", cluster.directory)
     asked = {**ASKED, "contract status": (deal(ledger),)}

@@ -1,0 +1,105 @@
+"""Finds the instruction or message that a user names, and asks the ledger what its answer has to say."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from p2pledger.api.client import RequestFailed
+from p2pledger.api.questions import Questions
+from p2pledger.api.references import instruction_named
+from p2pledger.iso20022.entering import instruction_id
+from p2pledger.iso20022.inbox import Inbox, Message
+from p2pledger.iso20022.incoming import read_document, read_request
+from p2pledger.iso20022.outgoing import Recipient, confirmation, rejection, status_advice
+from p2pledger.iso20022.settings import Settings
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.field_texts import Names
+from p2pledger.primitives.field_words import meant
+from p2pledger.primitives.statements import InstructionReasons, InstructionStatement
+
+__all__ = ["Answers"]
+
+
+@dataclass(frozen=True, slots=True)
+class Answers:
+    """``may_see`` says which messages of the inbox are for this reader; ``client`` follows the ledger's own rule.
+
+    An instruction is named by its TxId, its reference or the first digits of its identifier. ``account`` is the side
+    that the answer is for; empty: its maker. InvalidInput ``unknown_instruction`` suggests the nearest name.
+    """
+
+    client: Questions
+    inbox: Inbox
+    settings: Settings
+    names: Names
+    may_see: Callable[[Message], bool] = lambda message: True
+
+    async def status(self, text: str, account: bytes = b"") -> bytes:
+        """A sese.024. A message that has not entered gets its rejection."""
+        found = await self._find(text, account)
+        return rejection(found) if isinstance(found, Message) else status_advice(*await self._of(found, text, account))
+
+    async def confirmation(self, text: str, account: bytes = b"") -> bytes:
+        """A sese.025. InvalidInput ``not_settled``."""
+        found = await self._find(text, account)
+        if isinstance(found, Message):
+            raise InvalidInput(f"{text} has not entered", why=found.reason, code="not_settled")
+        reasons, recipient = await self._of(found, text, account)
+        return confirmation(reasons.told, await self._principal(reasons.told), recipient)
+
+    async def _find(self, text: str, account: bytes) -> bytes | Message:
+        if account:
+            try:
+                return (await self.client.instruction(instruction_id(account, text))).statement.line.id
+            except RequestFailed as error:
+                if error.code != "unknown_instruction":
+                    raise
+        named = [each for each in self.inbox.named(text) if self.may_see(each)]
+        if account:  # The other side's TxId names the trade, too; its rejected messages do not.
+            named = [each for each in named if each.account == account] or [each for each in named if each.instruction]
+        entered = {each.instruction for each in named} - {b""}
+        if len(entered) > 1 or len({each.account for each in named if each.status != "dismissed"} - {b""}) > 1:
+            what = f"several accounts have sent a message with TxId {text}"
+            raise InvalidInput(what, hint="Say whose you mean with --for", code="unknown_instruction")
+        if named:
+            return entered.pop() if entered else named[-1]
+        try:
+            return await instruction_named(self.client, self.names, text, rather=lambda line: line.by == account)
+        except InvalidInput as error:
+            if "--by" in error.hint:
+                error.hint = "Say whose you mean with --for, or give the first digits of its identifier"
+            else:
+                known = [each.tx_id for each in self.inbox.messages(with_closed=True) if self.may_see(each)]
+                error.hint = meant(text, [each for each in known if each not in ("", text)]) or error.hint
+            raise
+
+    async def _of(self, identifier: bytes, text: str, account: bytes) -> tuple[InstructionReasons, Recipient]:
+        """The recipient's own instruction, where both sides have instructed."""
+        found = (await self.client.instruction_reasons(identifier)).statement
+        if found.told.pair and account == found.told.line.counterparty:
+            found = (await self.client.instruction_reasons(found.told.pair)).statement
+        line = found.told.line
+        account = account or line.by
+        if account not in (line.by, line.counterparty, *(a for leg in found.told.legs for a in (leg.giver, leg.taker))):
+            raise InvalidInput(f"{self.names.name_of(account) or account.hex()} has no part in {text}", code="usage")
+        origin = self.inbox.origin_of(line.id) if account == line.by else None
+        if origin is None or not self.may_see(origin):
+            tx_id = text if line.id == instruction_id(account, text) else ""
+            return found, Recipient(account, self.names, self.settings, tx_id=tx_id)
+        request = read_request(read_document(self.inbox.body(origin.number)))
+        return found, Recipient(account, self.names, self.settings, request, request.tx_id)
+
+    async def _principal(self, told: InstructionStatement) -> InstructionStatement:
+        """The instruction whose legs settled. The amounts of a matched pair may differ within their tolerance."""
+        if not told.pair or told.line.settlement != "settled":
+            return told
+        other = (await self.client.instruction(told.pair)).statement
+        if set(other.legs) == set(told.legs):
+            return told
+        height, skip = max(moment.height for moment in told.moments), 0
+        while lines := (await self.client.settled(height, skip=skip)).statement.lines:
+            if any(line.id == told.pair for line in lines):
+                return other
+            skip += len(lines)
+        return told

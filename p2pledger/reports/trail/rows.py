@@ -1,0 +1,144 @@
+"""Any row of the state in words. Fields come from the row's class, so a new table needs nothing here."""
+
+from __future__ import annotations
+
+import re
+import sys
+from dataclasses import dataclass, fields, is_dataclass
+from enum import Enum
+from functools import cache
+from typing import Any, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.parties import holder_of, party_named
+from p2pledger.ledger.market.dealings.instructions import Moment
+from p2pledger.ledger.tables import Account, Asset, Holding, PartRow, Table, TableRow
+from p2pledger.primitives.dates import day_text, time_text
+from p2pledger.primitives.shown import plain_of
+from p2pledger.reports.names import amount_of
+
+__all__ = ["Change", "FieldChange", "account_text", "change_of"]
+
+_KEY_PARTS: Final = {20: (4, 4, 12), 36: (32, 4), 48: (16, 32), 64: (32, 32), 80: (16, 32, 32)}
+"""Width of a key -> widths of its parts, in most tables."""
+_OTHER_KEY_PARTS: Final = {Table.BENEFICIARIES: (32, 16, 32), Table.CLAIMS: (32, 16, 32), Table.STATEMENTS: (16, 4)}
+_AMOUNTS: Final = frozenset(
+    {"amount", "free", "locked", "issued", "redeemed", "quantity", "arrived", "departed", "issue_size"}
+)
+_INTERNAL: Final = frozenset({"legs_digest", "legs_there", "due_kind", "is_principal", "over"})
+
+
+@dataclass(frozen=True, slots=True)
+class FieldChange:
+    """Empty where there was no value, or is none."""
+
+    field: str
+    before: str
+    after: str
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """What a block did to a record: ``record`` is its kind, such as holding, and ``of`` says which one."""
+
+    record: str
+    of: str
+    fields: tuple[FieldChange, ...]
+
+
+def account_text(books: Books, account: bytes) -> str:
+    """A party's name; ``name/1a2b3c4d`` for another account of that party; else hexadecimal digits."""
+    holder = holder_of(books, account)
+    party = party_named(books, holder)
+    if party is None:
+        return account.hex()
+    return party.name if holder == account else f"{party.name}/{account.hex()[:8]}"
+
+
+def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
+    """The fields in which a row differs between two states."""
+    kind = _kinds().get((table, key[0])) or _kinds().get((table, None))
+    if kind is None:
+        raw = [(books.read(table, key) or b"").hex() for books in (before, after)]
+        return Change(table.name.lower(), key.hex(), (FieldChange("bytes", *raw),))
+    old, new = (books.row(kind, key) or (Holding() if kind is Holding else None) for books in (before, after))
+    row: Any = new or old
+    parts = _parts(table, key, kind)
+    asset = getattr(row, "asset", b"") or getattr(row, "source_asset", b"")
+    asset = asset or next((part for part in parts if len(part) == 16), b"")
+    changes = []
+    for name in (field.name for field in fields(row) if field.name not in _INTERNAL):
+        values = getattr(old, name, None), getattr(new, name, None)
+        if values[0] != values[1] and any(each or isinstance(each, Enum) for each in values):
+            beside = getattr(row, name.removesuffix("_amount"), b"") if name.endswith("_amount") else b""
+            texts = [_text(after, name, each, asset if name in _AMOUNTS else beside) for each in values]
+            if any(texts):
+                changes.append(FieldChange(name.removesuffix("_ms"), *texts))
+    if not changes and (old is None or new is None):
+        changes.append(FieldChange("exists", "yes" if old else "no", "yes" if new else "no"))
+    named = " ".join(_part_text(after, part) for part in parts)
+    record = re.sub("(?<=.)(?=[A-Z])", " ", kind.__name__.removesuffix("Row")).lower()
+    reference = row.reference if table is Table.INSTRUCTIONS else ""
+    return Change(record, f"{named} ({reference})" if reference else named, tuple(changes))
+
+
+@cache
+def _kinds() -> dict[tuple[Table, int | None], Any]:
+    """(table, first byte of the key where kinds of rows share it) -> the class of such rows."""
+    found: dict[tuple[Table, int | None], Any] = {(Table.ACCOUNTS, None): Account, (Table.ASSETS, None): Asset}
+    for kind in (*TableRow.__subclasses__(), *PartRow.__subclasses__()):
+        # A dataclass with slots leaves its first version behind, which its module does not know.
+        is_current = getattr(sys.modules.get(kind.__module__), kind.__name__, None) is kind
+        if is_current and kind.__module__.startswith("p2pledger.") and hasattr(kind, "table"):
+            found[kind.table, kind.kind if issubclass(kind, PartRow) else None] = kind
+    return found
+
+
+def _parts(table: Table, key: bytes, kind: type[Any]) -> list[bytes]:
+    if issubclass(kind, PartRow):
+        is_of_asset = "@" in plain_of(key[1:17])
+        cut = (key[1:17], key[17:49], key[49:]) if is_of_asset else (key[1:33], key[33:65], key[65:])
+        return [part for part in cut if any(part)]
+    parts = []
+    for width in _OTHER_KEY_PARTS.get(table) or _KEY_PARTS.get(len(key), (len(key),)):
+        parts.append(key[:width])
+        key = key[width:]
+    return parts
+
+
+def _part_text(books: Books, part: bytes) -> str:
+    if len(part) == 4 and not part[0]:
+        return str(int.from_bytes(part, "big"))
+    text = _text(books, "", part)
+    return text[:16] if text == part.hex() else text
+
+
+def _text(books: Books, name: str, value: Any, asset: Any = b"") -> str:
+    match value:
+        case None:
+            return ""
+        case str():
+            return str(value)
+        case Enum():
+            return (value.name or "").lower()
+        case bool():
+            return "yes" if value else "no"
+        case int() if name.endswith(("_ms", "_day")):
+            return (time_text if name.endswith("_ms") else day_text)(value) if value else ""
+        case int() if isinstance(asset, bytes) and len(asset) == 16 and (row := books.asset(asset)):
+            return f"{amount_of(value, row.decimals):f}"
+        case bytes():
+            return "" if not any(value) else account_text(books, value) if len(value) == 32 else str(plain_of(value))
+        case Moment():
+            return f"height {value.height}" if value.height else ""
+        case tuple():
+            return ", ".join(_text(books, name, each) for each in value)
+    if not is_dataclass(value):
+        return str(value)
+    asset = getattr(value, "asset", b"")
+    inner = {
+        each.name: _text(books, each.name, getattr(value, each.name), asset if each.name in _AMOUNTS else b"")
+        for each in fields(value)
+        if each.name != "salt"
+    }
+    return f"({', '.join(f'{field} {text}' for field, text in inner.items() if text)})"

@@ -1,0 +1,162 @@
+"""The evidence of one block as a step of a trail. It reads single rows only, so that each can be proved."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.parties import holder_of, party_named
+from p2pledger.ledger.operations import RULES
+from p2pledger.ledger.receipts import Receipt
+from p2pledger.ledger.rule import Refused
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.field_texts import Names
+from p2pledger.primitives.forms import operation_name
+from p2pledger.primitives.forms_text import operation_plain
+from p2pledger.primitives.transactions import SignedTransaction
+from p2pledger.reports.trail.rows import Change, account_text, change_of
+
+__all__ = ["Action", "Authority", "Evidence", "Executed", "Step", "Witness", "step_of"]
+
+
+class _NotProvable(Exception):
+    """A range of rows has no proof."""
+
+
+class Witness:
+    """A state that notes which rows were read."""
+
+    def __init__(self, get: Callable[[int, bytes], bytes | None]) -> None:
+        self._get = get
+        self.seen: set[tuple[int, bytes]] = set()
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        self.seen.add((table, key))
+        return self._get(table, key)
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 0
+    ) -> list[tuple[bytes, bytes]]:
+        raise _NotProvable
+
+
+@dataclass(frozen=True, slots=True)
+class Executed:
+    """A signed transaction, its place in its block from 0 on, and what became of it."""
+
+    index: int
+    signed: bytes
+    receipt: Receipt
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """What of a block concerns a subject. ``has_due_work``: the ledger itself did some of it."""
+
+    header: Header
+    before: Witness
+    after: Witness
+    changed: tuple[tuple[Table, bytes], ...]
+    transactions: tuple[Executed, ...]
+    has_due_work: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Authority:
+    """An account that had to sign. The ``keys`` of its policy that signed have ``weight``; it needs ``threshold``."""
+
+    who: str
+    roles: tuple[str, ...]
+    weight: int
+    threshold: int
+    policy_version: int
+    keys: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """A transaction. ``refusal`` is empty where it succeeded."""
+
+    transaction: bytes
+    operations: tuple[str, ...]
+    authorities: tuple[Authority, ...]
+    refusal: str
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One block of a trail. Values are those before and after the whole block."""
+
+    height: int
+    time_ms: int
+    block: bytes
+    has_due_work: bool
+    actions: tuple[Action, ...]
+    changes: tuple[Change, ...]
+
+
+def step_of(evidence: Evidence) -> Step:
+    header, before, after = evidence.header, Books(evidence.before), Books(evidence.after)
+    actions = tuple(_action(each, before, after) for each in evidence.transactions)
+    changes = tuple(change_of(table, key, before, after) for table, key in evidence.changed)
+    return Step(header.height, header.time_ms, header.id, evidence.has_due_work, actions, changes)
+
+
+def _action(executed: Executed, before: Books, after: Books) -> Action:
+    receipt = executed.receipt
+    signed = SignedTransaction.decode(executed.signed, limit_bytes=len(executed.signed), known_id=receipt.id)
+    names = _Names(decimals=_Decimals(after), books=after)
+    accounts, operations = [signed.transaction.fee_payer], []
+    for operation in signed.transaction.operations:
+        operations.append(f"{operation_name(type(operation))}: {_words(operation_plain(operation, names))}")
+        for books in (before, after):  # What it refers to may have been made earlier in the same block.
+            with suppress(Refused, _NotProvable):
+                accounts += list(RULES[type(operation)].must_sign(books, operation))
+                break
+    authorities = []
+    for account in dict.fromkeys(accounts):
+        policies = [row.policy for books in (before, after) if (row := books.account(account))]
+        if policies:
+            policy = next((each for each in policies if each.satisfied_by(signed.signers)), policies[0])
+            keys = {key: weight for key, weight in policy.keys if key in signed.signers}
+            party = party_named(before, holder_of(before, account)) or party_named(after, holder_of(after, account))
+            who, roles = account_text(after, account), party.roles if party else ()
+            authorities.append(Authority(who, roles, sum(keys.values()), policy.threshold, policy.version, tuple(keys)))
+    return Action(signed.id, tuple(operations), tuple(authorities), "" if receipt.succeeded else receipt.sentence)
+
+
+def _words(plain: Any) -> str:
+    if isinstance(plain, Mapping):
+        return ", ".join(f"{name} {_words(value)}" for name, value in plain.items() if value and name != "salt")
+    return f"[{'; '.join(map(_words, plain))}]" if isinstance(plain, list | tuple) else str(plain)
+
+
+class _Decimals(Mapping[bytes, int]):
+    """Asset -> its decimals, for looking up only."""
+
+    def __init__(self, books: Books) -> None:
+        self._books = books
+
+    def __getitem__(self, asset: bytes) -> int:
+        row = self._books.asset(asset) if asset else None
+        if row is None:
+            raise KeyError(asset)
+        return row.decimals
+
+    def __iter__(self) -> Iterator[bytes]:
+        raise _NotProvable
+
+    def __len__(self) -> int:
+        raise _NotProvable
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Names(Names):
+    books: Books
+
+    def name_of(self, account: bytes) -> str | None:
+        return account_text(self.books, account) if account else None
