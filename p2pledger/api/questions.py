@@ -38,6 +38,7 @@ from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.history import IndexAnswer
 from p2pledger.primitives.messages import Answer, Query
 from p2pledger.primitives.netting_statements import CycleLegs, CycleNets, Losses, NettingMarket
+from p2pledger.primitives.repo_statements import Repos
 from p2pledger.primitives.shown import html_of
 from p2pledger.primitives.statements import (
     Actions,
@@ -324,6 +325,16 @@ class Questions(Connection):
     async def losses(self, market: str, member: Account) -> Viewed[Losses]:
         """The claims on a member that did not perform, and what its cover paid of them."""
         return await self.view(Losses, "losses", market, member)
+
+    @checked
+    async def repos(self, party: Account, *, after: bytes = b"") -> Viewed[Repos]:
+        """A page of a party's master agreements with their open repos; ``after`` is ``more`` of the page before."""
+        return await self.view(Repos, "repos", party, after)
+
+    @checked
+    async def repo(self, repo: Reference) -> Viewed[Repos]:
+        """One repo or pledge, ended or not, with its master agreement."""
+        return await self.view(Repos, "repo", repo)
 
     @checked
     async def contracts(self, party: Account) -> Viewed[Contracts]:

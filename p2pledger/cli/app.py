@@ -34,6 +34,7 @@ from p2pledger.cli import (
     positions,
     proof,
     readers,
+    repo,
     reports,
     rules,
     sim,
@@ -87,6 +88,7 @@ app.command(short_help="Show what waits for a party, and until when.", rich_help
 app.add_typer(penalties.app, name="penalties", rich_help_panel=Heading.TRADE)
 app.add_typer(market.app, name="market", rich_help_panel=Heading.TRADE)
 app.add_typer(messages.app, name="message", rich_help_panel=Heading.TRADE)
+app.add_typer(repo.app, name="repo", rich_help_panel=Heading.TRADE)
 contract.app.command("agree")(agreements.agree)
 contract.app.command()(agreements.service)
 contract.app.command("list")(agreements.listed)

@@ -247,6 +247,118 @@ static const struct field FORM_102[] = {
     {FIELD_TEXT, 0, 1, 16},
 };
 
+/* agree_repo_terms */
+static const struct field FORM_104[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_LIST, 3, 1, 16},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_LIST, 1, 1, 4},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 10000},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 30},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 360, 365},
+    {FIELD_TEXT, 0, 0, 16},
+};
+
+/* open_repo */
+static const struct field FORM_105[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 2},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
+/* move_repo_margin */
+static const struct field FORM_106[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+
+/* reprice_repo */
+static const struct field FORM_107[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 1},
+};
+
+/* substitute_repo */
+static const struct field FORM_108[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
+/* change_repo_rate */
+static const struct field FORM_109[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+};
+
+/* roll_repo */
+static const struct field FORM_110[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+};
+
+/* end_repo */
+static const struct field FORM_111[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+
+/* deliver_repo_part */
+static const struct field FORM_112[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
+/* pair_off_repos */
+static const struct field FORM_113[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+
+/* novate_repo */
+static const struct field FORM_114[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+
+/* close_out_repos */
+static const struct field FORM_115[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_ASCENDING_LIST, 3, 0, 32},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_TEXT, 0, 1, 44},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+
 /* set_fail_rules */
 static const struct field FORM_123[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -334,6 +446,18 @@ static const struct later_form LATER_FORMS[] = {
     [100] = {4, {FORM_100, 2}},
     [101] = {4, {FORM_101, 2}},
     [102] = {4, {FORM_102, 2}},
+    [104] = {4, {FORM_104, 11}},
+    [105] = {4, {FORM_105, 13}},
+    [106] = {4, {FORM_106, 6}},
+    [107] = {4, {FORM_107, 2}},
+    [108] = {4, {FORM_108, 3}},
+    [109] = {4, {FORM_109, 3}},
+    [110] = {4, {FORM_110, 2}},
+    [111] = {4, {FORM_111, 4}},
+    [112] = {4, {FORM_112, 4}},
+    [113] = {4, {FORM_113, 2}},
+    [114] = {4, {FORM_114, 2}},
+    [115] = {4, {FORM_115, 5}},
     [123] = {4, {FORM_123, 10}},
     [124] = {4, {FORM_124, 4}},
     [125] = {4, {FORM_125, 5}},

@@ -137,6 +137,10 @@ class Reason(IntEnum):
     BAD_NETTING = 200, "The netting terms do not fit each other, or the market or the membership does not allow this."
     CAP_WITHOUT_COVER = 201, "The member's cover would be worth less than its cap."
     CYCLE_CLOSED = 202, "The netting cycle has closed, or is closing."
+    UNKNOWN_REPO = 210, "A repo or a master agreement that is named does not exist."
+    BAD_REPO = 211, "The terms or the state of the repo do not allow this."
+    STALE_PRICE = 212, "No publisher of the agreement has given a price that is recent enough."
+    MARGIN_SHORT = 213, "The collateral would not cover what is owed."
     BAD_PART = 230, "The trade cannot be settled in part, or allocated, in this way."
     BAD_FAIL_RULES = 231, "The market's rules for late trades are missing or do not fit."
 

@@ -16,6 +16,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.forms import form_of, function_of, reader_of
 from p2pledger.primitives.netting_statements import NettingRecord
+from p2pledger.primitives.repo_statements import Repos
 
 __all__ = [
     "ActionLine",
@@ -725,6 +726,7 @@ Record = (
     | Actions
     | Income
     | NettingRecord
+    | Repos
     | Contracts
 )
 """What a view answers."""

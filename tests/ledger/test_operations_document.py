@@ -30,6 +30,7 @@ SUBJECTS = (
     (65, "Money, payments and links between registers"),
     (80, "Orders of authority and escrows"),
     (96, "Netting"),
+    (104, "Repos and pledges"),
 )
 """The first code of each subject, and its title."""
 

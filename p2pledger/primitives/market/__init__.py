@@ -18,6 +18,7 @@ from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.offers import OFFER_OPERATIONS
 from p2pledger.primitives.market.orders import ORDER_OPERATIONS
 from p2pledger.primitives.market.parties import PARTY_OPERATIONS
+from p2pledger.primitives.market.repos import REPO_OPERATIONS
 
 __all__ = ["MARKET_OPERATIONS"]
 
@@ -39,6 +40,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *CONTRACT_OPERATIONS,
     # Netting, from 96.
     *NETTING_OPERATIONS,
+    # Repos and pledges, from 104.
+    *REPO_OPERATIONS,
     # Late trades and block trades, from 123.
     *FAIL_OPERATIONS,
 )

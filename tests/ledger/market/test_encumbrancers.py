@@ -22,7 +22,7 @@ ENCUMBERED = [bucket for bucket in Bucket if bucket is not Bucket.FREE]
 def test_each_bucket_has_somebody_who_keeps_it_and_nobody_stands_there_twice() -> None:
     assert {each.bucket for each in ENCUMBRANCERS} == set(ENCUMBERED)
     assert len({each.name for each in ENCUMBRANCERS}) == len(ENCUMBRANCERS)
-    assert len({(each.table, each.bucket) for each in ENCUMBRANCERS}) == len(ENCUMBRANCERS)
+    assert len({(each.table, each.bucket, each.key(bytes(32))) for each in ENCUMBRANCERS}) == len(ENCUMBRANCERS)
 
 
 @pytest.mark.parametrize("power", [Power.CLAWBACK, Power.FORCED_TRANSFER])

@@ -2,6 +2,7 @@
 
 import hashlib
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
@@ -31,6 +32,7 @@ from p2pledger.primitives.market.parties import AccountKind, IssueClaim, Registe
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.statements import InstructionList, Shortages, unpack
 from p2pledger.primitives.transactions import Transfer
+from tests.ledger.market import test_repos
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close, reopen
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, SHARE, World, account, founded
@@ -170,6 +172,9 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     }  # fmt: skip
     loan = AgreeContract(ALICE, BOB, bytes(16), Terms.read(terms).encode())
     closed.do([loan, SecureContract(loan.id, ALICE, BOND, 1)], "alice", "bob")
+    repo = test_repos.repo(start_day=test_repos.TODAY + 2)
+    test_repos.publish(closed, 0, "1")
+    closed.do([replace(test_repos.TERMS, calendar=""), repo], "alice", "bob")
     too_much = encode(Transfer(ALICE, BOB, BOND, 10**9).values())
     arguments: dict[str, tuple[Value, ...]] = {
         "positions": (ALICE,),
@@ -185,6 +190,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "losses": ("NET", ALICE),
         "penalties": (ALICE, b""),
         "income": (ALICE,),
+        "repos": (ALICE, b""),
+        "repo": (repo.id,),
         "contracts": (ALICE,),
         "contract": (loan.id,),
         "venue_report": (ALICE, b"", 100),

@@ -39,6 +39,9 @@ from p2pledger.ledger.market.dealings.netting.closing import (
 from p2pledger.ledger.market.dealings.offers import expire_offer
 from p2pledger.ledger.market.dealings.order_rules import expire_order
 from p2pledger.ledger.market.dealings.payments import retry_payment
+from p2pledger.ledger.market.dealings.repo.income import collect_debt
+from p2pledger.ledger.market.dealings.repo.legs import settle_repo
+from p2pledger.ledger.market.dealings.repo.margin import value_agreement
 from p2pledger.ledger.market.dealings.servicing import pay_holders, record_holders
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
@@ -73,6 +76,9 @@ HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
         DueKind.PAY_CLAIMS: pay_claims,
         DueKind.BOND: service_bond,
         DueKind.MARGIN: call_margin,
+        DueKind.REPO: settle_repo,
+        DueKind.REPO_MARGIN: value_agreement,
+        DueKind.REPO_DEBT: collect_debt,
     }
 )
 """Who does what. Each domain adds its own."""

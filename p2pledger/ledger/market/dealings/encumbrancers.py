@@ -19,6 +19,7 @@ from p2pledger.ledger.market.dealings.escrow import pass_on
 from p2pledger.ledger.market.dealings.instructions import takers_of
 from p2pledger.ledger.market.dealings.offers import withdraw_for_order
 from p2pledger.ledger.market.dealings.payments import cancel_for_order
+from p2pledger.ledger.market.dealings.repo.rows import AgreementRow, RepoRow
 from p2pledger.ledger.market.holdings.buckets import Spot
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
@@ -70,6 +71,8 @@ ENCUMBRANCERS: Final[tuple[Encumbrancer, ...]] = (
     Encumbrancer("market", Bucket.PLEDGED, Table.NETTING, key=market_key_of),
     Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),
     Encumbrancer("contract", Bucket.PLEDGED, Table.CONTRACTS, key=ContractRow.key),
+    Encumbrancer("repo", Bucket.PLEDGED, Table.REPOS, key=RepoRow.key),
+    Encumbrancer("repo margin", Bucket.PLEDGED, Table.REPOS, key=AgreementRow.key),
 )
 """All that encumber units. Several may share a bucket."""
 

@@ -36,6 +36,9 @@ class DueKind(IntEnum):
     MARGIN = 13
     CYCLE = 14
     DEFAULT = 15
+    REPO = 18
+    REPO_MARGIN = 19
+    REPO_DEBT = 20
     ASSESS_PENALTIES = 23
     COLLECT_PENALTIES = 24
 

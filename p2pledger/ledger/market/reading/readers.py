@@ -291,6 +291,8 @@ VIEWS: Final[Mapping[str, Tells]] = MappingProxyType(
         "losses": Tells.OWN,
         "actions": Tells.PUBLIC,
         "income": Tells.OWN,
+        "repos": Tells.OWN,
+        "repo": Tells.OWN,
         "contracts": Tells.OWN,
         "contract": Tells.OWN,
     }

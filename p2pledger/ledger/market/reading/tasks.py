@@ -22,6 +22,7 @@ from p2pledger.ledger.market.reading.fails import buy_in_tasks, debt_tasks, pric
 from p2pledger.ledger.market.reading.income import lacking, missing_text, unpaid_actions
 from p2pledger.ledger.market.reading.netting import is_funded_net, netting_tasks
 from p2pledger.ledger.market.reading.reasons import Standing, moved_text
+from p2pledger.ledger.market.reading.repos import repo_tasks
 from p2pledger.ledger.market.reading.shortages import given_by, lacks_text, short_line
 from p2pledger.ledger.tables import Table, register_of
 from p2pledger.primitives.amounts import amount_text
@@ -56,6 +57,8 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
             lines += _contract_tasks(read, item.reference, accounts)
         elif item.kind is DueKind.MARGIN:
             lines += _margin_tasks(read, item.reference, accounts)
+        elif item.kind in (DueKind.REPO, DueKind.REPO_MARGIN, DueKind.REPO_DEBT):
+            lines += repo_tasks(read, item, accounts)
         elif item.kind is DueKind.BOND:
             lines += _bond_tasks(read, item.reference[:16], accounts)
         elif item.kind is DueKind.PAYMENT_RETRY:

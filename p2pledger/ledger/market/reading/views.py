@@ -23,6 +23,7 @@ from p2pledger.ledger.market.reading import (
     instructions,
     money_supply,
     netting,
+    repos,
     settled,
     shortages,
     tasks,
@@ -68,6 +69,8 @@ VIEWS: Final = MappingProxyType[str, tuple[int, Callable[[Reading, Fields], Reco
         "losses": (2, netting.losses),
         "actions": (1, income.actions),
         "income": (1, income.income),
+        "repos": (2, repos.repos),
+        "repo": (1, repos.repo),
         "contracts": (1, contracts.contracts),
         "contract": (1, contracts.contract),
     }
@@ -117,6 +120,8 @@ ARGUMENTS: Final = MappingProxyType[str, Form](
         "losses": (Text("market", 1, 16), Account("member")),
         "actions": (AssetName("asset"),),
         "income": (Account("party"),),
+        "repos": (Account("party"), Reference("after", optional=True)),
+        "repo": (Reference("repo"),),
         "contracts": (Account("party"),),
         "contract": (Reference("contract"),),
     }

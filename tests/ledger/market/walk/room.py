@@ -69,6 +69,7 @@ from p2pledger.primitives.market.money import MoneyKind
 from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RoleNumber, Tier
+from p2pledger.primitives.market.repos import REPO_OPERATIONS
 from p2pledger.primitives.names import AssetKind, account_opened, asset_id, asset_text, isin_is_valid
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.rules import ActivateRules
@@ -87,7 +88,7 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
-from tests.ledger.market.walk import fails, netting
+from tests.ledger.market.walk import fails, netting, repos
 from tests.ledger.market.walk.stage import (
     COINS,
     CUSTODY,
@@ -280,6 +281,8 @@ class Room:
             kind = SetCalendar
         if kind in NETTING_OPERATIONS:
             return netting.drawn(self, kind)
+        if kind in REPO_OPERATIONS:
+            return repos.draw(self, kind)
         if kind in FAIL_OPERATIONS:
             return fails.draw(self, kind)
         operation = getattr(self, operation_name(kind))()

@@ -95,6 +95,10 @@ class Market(RuleBasedStateMachine):
         self._step(chance, 80, 95)
 
     @rule(chance=CHANCE)
+    def lend_against_collateral(self, chance: int) -> None:
+        self._step(chance, 104, 115)
+
+    @rule(chance=CHANCE)
     def do_several_things_at_once(self, chance: int) -> None:
         self._throw(chance).operate_together()
 

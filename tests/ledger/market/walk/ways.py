@@ -56,7 +56,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.transactions import Issue, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.transactions import Lock as LockUnits
-from tests.ledger.market.walk import fails, netting
+from tests.ledger.market.walk import fails, netting, repos
 
 FREE, LOCKED, SETTLING, ESCROWED, PENDING, PAID_IN, PLEDGED = Bucket
 Spot = tuple[bytes, bytes, Bucket, bytes]
@@ -160,6 +160,7 @@ class _Walked:
     def ways(self, due: Sequence[DueItem]) -> Ways:
         if due:
             netting.add_due_work(self.found, self.before, self.after, self.spots)
+        repos.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         for part in fails.new_parts(self.before, self.after):
             self._settlement(part)
         fails.penalties_paid(self.before, self.after, self.found)

@@ -1,0 +1,82 @@
+"""What the views ``repos`` and ``repo`` answer. Amounts are in smallest units."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+__all__ = ["AgreementLine", "DebtLine", "MarginLine", "RepoLine", "Repos"]
+
+
+@dataclass(frozen=True, slots=True)
+class RepoLine:
+    """A repo or a pledge. ``repurchase_price`` is that of its end, or of today while it has none."""
+
+    repo: bytes
+    package: bytes
+    kind: str
+    status: str
+    seller: bytes
+    buyer: bytes
+    asset: bytes
+    decimals: int
+    units: int
+    money: bytes
+    money_decimals: int
+    cash: int
+    rate: str
+    start_day: int
+    end_day: int
+    repurchase_price: int
+    income_to: str
+    successors: tuple[bytes, ...]
+    next: str
+
+
+@dataclass(frozen=True, slots=True)
+class MarginLine:
+    """What a side has pledged as margin."""
+
+    account: bytes
+    asset: bytes
+    decimals: int
+    amount: int
+
+
+@dataclass(frozen=True, slots=True)
+class DebtLine:
+    """Income that is to be passed on, or what a close-out left."""
+
+    payer: bytes
+    asset: bytes
+    decimals: int
+    amount: int
+    next: str
+
+
+@dataclass(frozen=True, slots=True)
+class AgreementLine:
+    """A master agreement. ``debtor`` owes the margin that is ``called``, or owed the ``net_sum`` of a close-out."""
+
+    agreement: bytes
+    by: bytes
+    other: bytes
+    money: bytes
+    money_decimals: int
+    terms: str
+    open_count: int
+    debtor: bytes
+    called: int
+    deadline_ms: int
+    net_sum: int
+    margin: tuple[MarginLine, ...]
+    debts: tuple[DebtLine, ...]
+    next: str
+
+
+@dataclass(frozen=True, slots=True)
+class Repos:
+    """Master agreements and their open repos, or one repo. ``more`` is where the next page begins, if there is one."""
+
+    agreements: tuple[AgreementLine, ...]
+    lines: tuple[RepoLine, ...]
+    more: bytes
