@@ -49,6 +49,7 @@ from p2pledger.primitives.transactions import Issue, Transfer
 from tests.ledger.market import test_servicing as servicing
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, SHARE, World, account, founded, with_money
+from tests.ledger.market.netting import house
 from tests.ledger.market.test_servicing import told
 from tests.ledger.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, matched, settle, state
 
@@ -358,6 +359,21 @@ def test_only_the_parts_that_settle_after_the_record_day_bring_market_claims() -
     world.do([SetHold(trade, BOB, False), SettlePart(trade, BOB, BOND, 20), SettlePart(trade, BOB, BOND, 10)], "bob")
     run(world, at(TODAY + 4))
     assert servicing.gains(world, before) == {"alice": 900 * 15, "bob": 1_100 * 15}
+
+
+def test_a_trade_that_a_cycle_removes_settles_in_part_and_its_rest_bears_one_penalty_a_day() -> None:
+    """Alice gets 400 in the cycle of 10:00, and owes 1,000. The rest is removed again at 14:00."""
+    world = house.house(carol={BOND: 400}, alice={CASH: 400}, bob={CASH: 10_000})
+    rules = [replace(RULES, by=SSE, calendar=house.NET), replace(mandate(ALICE), calendar=house.NET)]
+    consents = [AllowPartial(ALICE, True), AllowPartial(BOB, True)]
+    world.do([*rules, *consents, price("100", asset=BOND)], "sse", "alice", "bob")
+    house.trade(world, "carol", "alice", 400, 400)
+    trade = house.trade(world, "alice", "bob", 1_000, 10_000)
+    run(world, at(TODAY, 17))
+    assert (world.free("bob", BOND), amounts(world, trade)) == (400, [600, 6_000])
+    world.do(Issue(BOND, ALICE, 600), "issuer")
+    run(world, at(TODAY + 2))
+    assert (world.free("bob", BOND), charges(world)) == (1_000, [(0, ALICE, 3_00, "paid")])
 
 
 # Block trades

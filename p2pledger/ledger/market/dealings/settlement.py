@@ -86,6 +86,7 @@ __all__ = [
     "RULES",
     "LegRefused",
     "SettlementForecast",
+    "fail_after_part",
     "judge_instruction",
     "mark_failing",
     "mark_settled",
@@ -370,19 +371,33 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
         return 1
     if is_postponed(books, place, reference, row):
         return 1
-    return _attempt(books, place, reference, moved_on(books, row), not row.is_locked)
+    row = moved_on(books, row)
+    refusal = _attempt(books, place, reference, row)
+    if refusal is None:
+        return row.leg_count
+    return row.leg_count + fail_after_part(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
 
 
-def _attempt(books: Books, place: BlockContext, reference: bytes, row: InstructionRow, may_cut: bool) -> int:
+def _attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
+    """Settles; or writes nothing, and returns why not."""
     mark = books.mark()
     try:
-        settle_instruction(books, place, reference, row, 0)
+        settle_instruction(books, place, identifier, row, 0)
     except Refused as refusal:
         books.back_to(mark)
-        if may_cut and _short_at(refusal) is not None and _settles_in_part(books, place, reference, row):
-            # The rest is tried at once, to learn who is short of it. That need not be the same side.
-            return row.leg_count + _attempt(books, place, reference, require_instruction(books, reference), False)
-        mark_failing(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
+        return refusal
+    return None
+
+
+def fail_after_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> int:
+    """As ``mark_failing``, but first settles gross what is covered, if the sides allow it. Returns the added cost."""
+    if row.is_locked or _short_at(refusal) is None or not _settles_in_part(books, place, identifier, row):
+        mark_failing(books, place, identifier, row, refusal)
+        return 0
+    # The rest is tried at once, to learn who is short of it. That need not be the same side.
+    rest = require_instruction(books, identifier)
+    if (short := _attempt(books, place, identifier, rest)) is not None:
+        mark_failing(books, place, identifier, rest, short)
     return row.leg_count
 
 

@@ -35,7 +35,7 @@ from p2pledger.ledger.market.dealings.netting.cycles import Cycle, CycleRow, Ent
 from p2pledger.ledger.market.dealings.netting.defaults import advance_default, close_out, require_default
 from p2pledger.ledger.market.dealings.netting.novation import Trade
 from p2pledger.ledger.market.dealings.netting.removal import remove, restore
-from p2pledger.ledger.market.dealings.settlement import LegRefused, mark_failing, mark_settled, settle_due
+from p2pledger.ledger.market.dealings.settlement import LegRefused, fail_after_part, mark_settled, settle_due
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -228,7 +228,8 @@ def _confirm(cycle: Cycle) -> None:
         cycle.index(key[21:61], entry, False)
         withdraw_promises(books, entry.legs)
         if entry.is_removed:
-            mark_failing(books, place, identifier, replace(row, due_kind=0, due_ms=0), _refusal(cycle, entry))
+            row = replace(row, due_kind=0, due_ms=0)
+            cycle.cost += fail_after_part(books, place, identifier, row, _refusal(cycle, entry))
         else:
             locked = as_locked(books, row, cycle.row.closing.time_ms, irrevocable)
             mark_settled(books, settled, identifier, locked, entry.legs)
