@@ -198,6 +198,9 @@ cdef extern from "p2l.h" nogil:
         size_t size, capacity
     int p2l_execute(p2l_state *state, const p2l_columns *columns, size_t start, const p2l_place *place, uint8_t *codes,
                     uint64_t *collected, p2l_written *written, p2l_moved *moved, size_t *next)
+    int p2l_check_trades(const p2l_state *state, uint64_t time_ms, const uint8_t *venue, size_t count,
+                         const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
+                         uint8_t *available)
     int p2l_settle_due(p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t budget, p2l_moved *moved)
 
 
@@ -1170,6 +1173,26 @@ cdef class Version(_State):
         self.enter()
         self.leave()
         return copied(self.root_hash, 32)
+
+    def check_trades(self, time_ms, venue, accounts, assets, amounts):
+        """Pre-trade checks in columns: (verdicts, what is available)."""
+        cdef uint64_t now_ms = as_uint64(time_ms, "time_ms")
+        cdef bytes asker = as_width(venue, 32, "venue")
+        cdef size_t count = len(as_bytes(accounts, "accounts")) // 32
+        cdef bytes who = as_width(accounts, 32 * count, "accounts")
+        cdef bytes what = as_width(assets, 16 * count, "assets")
+        cdef bytes how_much = as_width(amounts, 8 * count, "amounts")
+        cdef bytes out = PyBytes_FromStringAndSize(NULL, 9 * count)
+        cdef uint8_t *verdicts = <uint8_t *> pointer(out)
+        cdef p2l_state *state = self.enter()
+        try:
+            # The GIL is kept: getting it back from a busy worker takes longer than a whole call.
+            if not p2l_check_trades(state, now_ms, pointer(asker), count, pointer(who), pointer(what),
+                                    pointer(how_much), verdicts, verdicts + count):
+                raise ValueError("the rows of the market cannot be read")
+        finally:
+            self.leave()
+        return out[:count], out[count:]
 
     def changes(self, since, table, after=None, limit=1000):
         """Up to `limit` rows in which a table differs from `since`: (key, value there, value here), None for no row."""

@@ -21,6 +21,8 @@ PLAIN = frozenset({1, 2, 3})
 """Transfer, lock and release."""
 ALONE = frozenset({56, 58})
 """Settle and take an offer, which the compiled core does if nothing else is in the transaction."""
+OF_INSTRUCTIONS = frozenset({50, 52, 56})
+"""Instruct, affirm and settle: it also does a transaction that has only these."""
 DEALINGS = frozenset({50, 52}) | ALONE
 """These, instruct and affirm: what moves the instruction or offer says, and not the operation."""
 PLACE_OFFER = 57
@@ -275,7 +277,8 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         operations_at=operations_at,
         operation_count=operation_count,
         plain=all(number in PLAIN for number, _ in found),
-        bulk=all(number in BULK and (number not in ALONE or operation_count == 1) for number, _ in found),
+        bulk=all(number in BULK and (number not in ALONE or operation_count == 1) for number, _ in found)
+        or all(number in OF_INSTRUCTIONS for number, _ in found),
         rules_version=max(rules_version for _, rules_version in found),
         public_keys=b"".join(public_keys),
         signatures=b"".join(signatures),

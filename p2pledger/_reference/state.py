@@ -13,6 +13,7 @@ from typing import Self
 
 from p2pledger._reference.arguments import as_bytes, as_index, as_limit, as_uint64, as_width
 from p2pledger._reference.execute import PLAIN_WIDTHS, TABLE_NATIVE, Undecided, execute_transaction
+from p2pledger._reference.pretrade import check_trades
 from p2pledger._reference.scan import Columns
 from p2pledger._reference.tree import Tables, differences
 from p2pledger._reference.values import (
@@ -118,6 +119,18 @@ class Version:
         """The proof that the key has its value, or that there is no such key."""
         tables = self._tables()
         return tables.prove(*tables.check_key(table, key))
+
+    def check_trades(
+        self, time_ms: int, venue: bytes, accounts: bytes, assets: bytes, amounts: bytes
+    ) -> tuple[bytes, bytes]:
+        """n pre-trade checks: accounts n x 32 bytes, assets n x 16, amounts n x 8, big-endian.
+
+        Returns n verdicts of one byte, and n x 8 bytes of what is available. ValueError for a state without a market.
+        """
+        now_ms, asker = as_uint64(time_ms, "time_ms"), as_width(venue, 32, "venue")
+        count = len(as_bytes(accounts, "accounts")) // 32
+        who, what = as_width(accounts, 32 * count, "accounts"), as_width(assets, 16 * count, "assets")
+        return check_trades(self._tables(), now_ms, asker, who, what, as_width(amounts, 8 * count, "amounts"))
 
     def changes(
         self, since: "Version", table: int, after: bytes | None = None, limit: int = 1000

@@ -53,6 +53,7 @@ _KEEPERS: Final = {
     "pending": "payment",
     "paid_in": "corporate action",
     "pledged": "contract",
+    "committed": "venue position",
 }
 """For what units lie in a bucket."""
 _TABLES: Final = """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
@@ -32,6 +33,7 @@ from p2pledger.primitives.answers import (
     ViewAnswer,
 )
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.credit_statements import MOST_CHECKS, ChecksAnswer, Limits
 from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.field_types import Account, AssetName, Digest, Reference
 from p2pledger.primitives.genesis import Genesis
@@ -166,6 +168,31 @@ class Questions(Connection):
         """What a signed transaction would come to if it were executed next. Nothing is kept."""
         return await self._reply(SimulationAnswer, "simulate", transaction)
 
+    async def check_trades(
+        self, venue: Account, accounts: Sequence[Account], assets: Sequence[AssetName], amounts: Sequence[int]
+    ) -> ChecksAnswer:
+        """Pre-trade checks: whether each account can give this amount of this asset at a venue. Advice, not a promise.
+
+        The three columns have the same length, 1 to 256. Amounts are in smallest units. Each check is answered alone.
+        """
+        try:
+            count = len(accounts)
+            columns = b"".join(accounts), b"".join(assets), struct.pack(f">{count}Q", *amounts)
+            fits = {len(venue), *map(len, accounts)} == {32} and set(map(len, assets)) == {16} and len(assets) == count
+        except (TypeError, struct.error):
+            fits = False
+        if not fits or count > MOST_CHECKS:
+            raise RequestFailed(
+                "check_trades cannot use these arguments",
+                why=f"it takes a venue and three columns of the same length, 1 to {MOST_CHECKS}",
+                hint="Accounts have 32 bytes and assets 16; amounts are integers from 0 to 2^64 - 1",
+                code="bad_arguments",
+            )
+        answer = await self._reply(ChecksAnswer, "check", venue, *columns)
+        if (len(answer.verdicts), len(answer.amounts)) != (count, 8 * count):
+            raise self._broken(f"{count} checks were answered with columns of another length")
+        return answer
+
     @checked
     async def row(self, table: int, key: bytes) -> RowAnswer:
         """A row of the newest certified state, or its absence, with the proof."""
@@ -286,6 +313,11 @@ class Questions(Connection):
     async def order_records(self, *, after: bytes = b"") -> Viewed[OrderRecords]:
         """The orders of authority as ``orders`` tells them, with what a release lifted."""
         return await self.view(OrderRecords, "order_records", after)
+
+    @checked
+    async def limits(self, party: Account = b"", *, after: bytes = b"") -> Viewed[Limits]:
+        """Limits and committed positions that a party has or has granted, or all: a page of up to 1,000."""
+        return await self.view(Limits, "limits", party, after)
 
     @checked
     async def breaks(self, asset: AssetName = b"", *, with_closed: bool = False) -> Viewed[Breaks]:

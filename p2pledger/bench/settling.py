@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import time
 from base64 import b64encode
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import asdict, dataclass, field, replace
 from itertools import islice, takewhile
@@ -24,12 +24,13 @@ from typing import Any, Final, Self
 
 import trio
 
+from p2pledger.bench.credit import VENUE, CreditDesk
 from p2pledger.bench.histogram import Histogram
 from p2pledger.bench.instructions import ThousandLegs
 from p2pledger.bench.priority import ahead_of_others
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.propagation import BlockTimes, block_times
-from p2pledger.bench.workloads import BROKERS, THOUSAND_LEG, workload
+from p2pledger.bench.workloads import BROKERS, CREDIT, THOUSAND_LEG, workload
 from p2pledger.cluster.consortium import BANK, node_directory, validator_names
 from p2pledger.cluster.development import block_ms, development_parameters
 from p2pledger.cluster.directory import usage_of
@@ -56,6 +57,7 @@ from p2pledger.server.tracing import TRACE_FILE, clock_us, read_trace
 
 __all__ = ["Plan", "Run", "Usage", "failed_slots", "lag_allowed_ms", "nullified_between", "run_plan"]
 
+_Task = Callable[..., Awaitable[None]]
 _SAMPLE_S: Final = 0.25
 """Time between two points of the series."""
 _SLOT_S: Final = 0.001
@@ -196,8 +198,11 @@ class Run:
         return {**plain, "plan": asdict(self.plan), "latencies": latencies, "nodes": nodes, "block_times": times}
 
 
-async def run_plan(plan: Plan, progress: Progress) -> Run:
-    """Runs a plan on a new cluster. P2PLedgerError where it could not be run at all."""
+async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = None) -> Run:
+    """Runs a plan on a new cluster. P2PLedgerError where it could not be run at all.
+
+    ``meanwhile`` is started with the cluster and its world just before the window opens, and runs to its own end.
+    """
     plan.check()
     moments = plan.moments()
     source = workload(plan.workload, len(moments), plan.seed, money_register=BANK)
@@ -217,6 +222,7 @@ async def run_plan(plan: Plan, progress: Progress) -> Run:
             seed=plan.seed,
             directory=beside.path / "cluster",
             brokers=len(BROKERS),
+            members=[VENUE] if plan.workload == CREDIT else [],
             parameters=plan.cluster_parameters(),
             engine=plan.engine,
             network=network if plan.network else None,
@@ -225,11 +231,16 @@ async def run_plan(plan: Plan, progress: Progress) -> Run:
             opening=False,
             index=plan.index,
         )
-        return await _run_on(cluster, plan, moments, source, progress)
+        return await _run_on(cluster, plan, moments, source, progress, meanwhile)
 
 
 async def _run_on(
-    cluster: Cluster, plan: Plan, moments: Sequence[float], source: TradeSource, progress: Progress
+    cluster: Cluster,
+    plan: Plan,
+    moments: Sequence[float],
+    source: TradeSource,
+    progress: Progress,
+    meanwhile: _Task | None,
 ) -> Run:
     async with cluster, alarm() as sleep_until:
         progress.say(f"opening the ledger: {source.world.assets_count:,} assets")
@@ -237,7 +248,11 @@ async def _run_on(
         async with cluster.connect() as client:
             height = (await client.status()).final_height
         valid_until = height + cluster.genesis.parameters.replay_window * 9 // 10
-        if plan.workload == THOUSAND_LEG:
+        credit = CreditDesk(cluster, source.world, valid_until) if plan.workload == CREDIT else None
+        if credit is not None:
+            await credit.prepare()
+            orders: Iterator[Order] = map(credit.sign, source.trades)
+        elif plan.workload == THOUSAND_LEG:
             instructions = ThousandLegs(cluster, source.world, len(moments), plan.seed)
             await instructions.prepare(progress)
             orders = instructions.orders()
@@ -265,7 +280,9 @@ async def _run_on(
         before = {name: await cluster.node(name).stats() for name in cluster.nodes}
         progress.say(f"{load.count:,} orders, {plan.arrivals}, for {plan.seconds:g} s")
         series: list[tuple[float, int, int]] = []
-        async with trio.open_nursery() as nursery:
+        async with trio.open_nursery() as others, trio.open_nursery() as nursery:
+            if meanwhile is not None:
+                await others.start(meanwhile, cluster, source.world)
             nursery.start_soon(_sample, load, plan.seconds, series, progress)
             with ahead_of_others():
                 await load.run()
@@ -273,6 +290,8 @@ async def _run_on(
         usage = [await _usage(cluster, name, before[name]) for name in cluster.nodes]
         progress.say("waiting until all nodes agree, and counting again")
         faults, last_height = await _judge(cluster, plan, load, books, finals, height)
+        if credit is not None and not faults:
+            faults = await credit.faults(order.trade for order, code in finals if code == 0)
         nullified = await _failed(cluster, load, plan, height + 1, last_height)
         opened_us = clock_us() - round(1_000_000 * (trio.current_time() - load.started_s))
         weights = {seat.name: seat.weight for seat in cluster.genesis.validators}

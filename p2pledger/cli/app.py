@@ -15,6 +15,7 @@ from p2pledger.cli import (
     certificate,
     cluster,
     contract,
+    credit,
     data,
     demo,
     drafts,
@@ -83,6 +84,7 @@ app.command(rich_help_panel=Heading.START)(verify.doctor)
 
 app.add_typer(transactions.app, name="tx", rich_help_panel=Heading.TRADE)
 app.add_typer(drafts.app, name="draft", rich_help_panel=Heading.TRADE)
+app.add_typer(credit.app, name="credit", rich_help_panel=Heading.TRADE)
 app.add_typer(instructions.instruction_app, name="instruction", rich_help_panel=Heading.TRADE)
 app.command(short_help="Show what waits for a party, and until when.", rich_help_panel=Heading.TRADE)(tasks.tasks)
 app.add_typer(penalties.app, name="penalties", rich_help_panel=Heading.TRADE)

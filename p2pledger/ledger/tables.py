@@ -142,6 +142,8 @@ class AccountFlag(IntFlag):
     """an order of authority reaches it"""
     OMNIBUS = 2
     """it holds for beneficiaries, of whom the ledger keeps the shares"""
+    TRUST_LIMITED = 4
+    """it has limited how much of some asset it accepts"""
 
 
 class AssetFlag(IntFlag):

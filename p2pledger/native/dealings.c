@@ -68,6 +68,17 @@ int p2l_reserve(struct p2l_dealings *dealings, const uint8_t *asset, const uint8
     return tell(dealings, asset, account, (struct p2l_spot){BUCKET_FREE, NULL}, account, target, amount, operation);
 }
 
+int p2l_give_back(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, struct p2l_spot source,
+                  uint64_t amount, uint8_t operation)
+{
+    struct p2l_books_row *holding = open_holding(dealings, asset, account);
+    if (holding == NULL || holding->amounts[1] < amount)
+        return 0;
+    holding->amounts[1] -= amount;
+    holding->amounts[0] += amount;
+    return tell(dealings, asset, account, source, account, (struct p2l_spot){BUCKET_FREE, NULL}, amount, operation);
+}
+
 int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
              const uint8_t *taker, uint64_t amount, uint8_t operation)
 {

@@ -35,6 +35,9 @@ int p2l_reserve(struct p2l_dealings *dealings, const uint8_t *asset, const uint8
                 uint64_t amount, uint8_t operation);
 int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
              const uint8_t *taker, uint64_t amount, uint8_t operation);
+/* Units that were set aside become free again; one note. */
+int p2l_give_back(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, struct p2l_spot source,
+                  uint64_t amount, uint8_t operation);
 
 static inline void p2l_dealings_free(struct p2l_dealings *dealings)
 {
@@ -47,10 +50,11 @@ static inline void p2l_dealings_free(struct p2l_dealings *dealings)
 int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation);
 int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation);
 
-/* A participant settles an instruction. The books have no notes yet, as of the next. */
+/* A participant settles an instruction. */
 int p2l_settle(struct p2l_dealings *dealings, const struct p2l_settle *operation);
 
-/* The operation that takes lots of an offer. One that was placed in the same execution is not there yet. */
+/* The operation that takes lots of an offer. One that was placed in the same execution is not there yet. The
+ * books have no notes yet. */
 struct p2l_take {
     const uint8_t *offer, *by;
     uint64_t lots;

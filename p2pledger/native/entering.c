@@ -2,6 +2,7 @@
 
 #include "dealings.h"
 
+#include "credit.h"
 #include "matching.h"
 
 /* Most participants: both sides, and a giver for each leg. */
@@ -172,7 +173,8 @@ static int set_matched(struct p2l_dealings *dealings, const struct p2l_calendar 
     row->matched = MATCHED;
     row->rule_size = 0;
     p2l_instruction_reason(row, row->holds != 0 ? "PREA" : reason);
-    return p2l_instruction_due(&dealings->journal, row, DUE_SETTLE,
+    return p2l_use_limits(dealings, row) &&
+           p2l_instruction_due(&dealings->journal, row, DUE_SETTLE,
                                (uint64_t)p2l_calendar_first_attempt_ms(calendar, day, dealings->time_ms));
 }
 
@@ -289,7 +291,7 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
         (row.counterparty != NULL && !add_participant(journal, &row, row.counterparty, 0)) ||
         !take_legs(dealings, &row, operation, legs, kinds))
         return 0;
-    if (row.origin == ORIGIN_VENUE && !moves_security(kinds, count))
+    if (row.origin == ORIGIN_VENUE && !(moves_security(kinds, count) && p2l_use_commitments(dealings, &row, legs, count)))
         return 0;
     if (row.origin == ORIGIN_VENUE || (row.counterparty == NULL && row.affirmed == row.participants))
         return set_matched(dealings, calendar, &row) && p2l_instruction_write(journal, &row);
@@ -339,7 +341,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         return 1;
     said.affirmed = 1;
     row.affirmed++;
-    if (!p2l_affirmation_write(journal, row.id, &said))
+    if (!p2l_affirmation_write(journal, row.id, &said) || (row.matched == MATCHED && !p2l_use_limits(dealings, &row)))
         return 0;
     if (row.has_pair)
         return p2l_instruction_write_both(journal, &row, &follower);

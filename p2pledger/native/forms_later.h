@@ -359,6 +359,50 @@ static const struct field FORM_115[] = {
     {FIELD_SWITCH, 0, 0, 0},
 };
 
+/* set_limit */
+static const struct field FORM_116[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
+/* end_limit */
+static const struct field FORM_117[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_BYTES, 0, 16, 16},
+};
+
+/* commit_units */
+static const struct field FORM_118[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 16},
+};
+
+/* reserve_units */
+static const struct field FORM_119[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 16},
+};
+
+/* release_units */
+static const struct field FORM_120[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
 /* set_fail_rules */
 static const struct field FORM_123[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -458,6 +502,11 @@ static const struct later_form LATER_FORMS[] = {
     [113] = {4, {FORM_113, 2}},
     [114] = {4, {FORM_114, 2}},
     [115] = {4, {FORM_115, 5}},
+    [116] = {4, {FORM_116, 5}},
+    [117] = {4, {FORM_117, 4}},
+    [118] = {4, {FORM_118, 5}},
+    [119] = {4, {FORM_119, 5}},
+    [120] = {4, {FORM_120, 5}},
     [123] = {4, {FORM_123, 10}},
     [124] = {4, {FORM_124, 4}},
     [125] = {4, {FORM_125, 5}},

@@ -85,6 +85,40 @@ enum {
     ASSET_MATURED = 256,
 };
 
+/* Flags of accounts. */
+enum {
+    ACCOUNT_ORDERED = 1,
+    ACCOUNT_OMNIBUS = 2,
+    ACCOUNT_TRUST_LIMITED = 4,
+};
+
+/* Kinds of limits. */
+enum {
+    LIMIT_CREDIT = 0,
+    LIMIT_VENUE = 1,
+    LIMIT_COUNTERPARTY = 2,
+    LIMIT_TRUST = 3,
+};
+
+/* Other kinds of rows of CREDIT. */
+enum {
+    COMMITMENT = 4,
+    CREDIT_USE = 6,
+};
+
+/* Verdicts of pre-trade checks. */
+enum {
+    VERDICT_OK = 0,
+    VERDICT_HOLDING = 1,
+    VERDICT_COMMITMENT = 2,
+    VERDICT_CREDIT_LINE = 3,
+    VERDICT_VENUE_LIMIT = 4,
+    VERDICT_RESTRICTED = 5,
+    VERDICT_NOT_AUTHORISED = 6,
+    VERDICT_VENUE_OFF = 7,
+    VERDICT_UNKNOWN = 8,
+};
+
 /* Buckets of a holding. */
 enum {
     BUCKET_FREE = 0,
@@ -94,6 +128,7 @@ enum {
     BUCKET_PENDING = 4,
     BUCKET_PAID_IN = 5,
     BUCKET_PLEDGED = 6,
+    BUCKET_COMMITTED = 7,
 };
 
 /* Kinds of due work. */
@@ -116,6 +151,7 @@ enum {
     DUE_REPO = 18,
     DUE_REPO_MARGIN = 19,
     DUE_REPO_DEBT = 20,
+    DUE_RETURN_COMMITTED = 21,
     DUE_ASSESS_PENALTIES = 23,
     DUE_COLLECT_PENALTIES = 24,
 };

@@ -239,6 +239,12 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
                 uint8_t *codes, uint64_t *collected, struct p2l_written *written, struct p2l_moved *moved,
                 size_t *next);
 
+/* Answers `count` pre-trade checks (pretrade.c): accounts of 32 bytes, assets of 16, amounts of 8, big-endian; for each a
+ * verdict of 1 byte and what is available, of 8. Returns 0 if the rows of the market cannot be read, else 1. */
+int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint8_t *venue, size_t count,
+                     const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
+                     uint8_t *available);
+
 /* Settles what is due up to the time of the block (settlement.c), from the first item of DUE on, until one is for the rules in
  * Python or the cost reaches the budget. */
 int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t budget,

@@ -194,7 +194,7 @@ static int read_form(struct p2l_reader *reader, const struct form *form, uint64_
     return told ? 1 : p2l_refuse(reader, P2L_BAD_FORM, start);
 }
 
-static int read_operation(struct p2l_reader *reader, struct p2l_row *row)
+static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32_t *only_instructions)
 {
     size_t start = reader->position, at;
     uint64_t count, number;
@@ -224,8 +224,9 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row)
         rules_version = later->rules_version;
     }
     row->plain &= number <= RELEASE;
+    *only_instructions &= number == INSTRUCT || number == AFFIRM || number == SETTLE;
     row->bulk &= number <= RELEASE || number == PLACE_OFFER || number == INSTRUCT || number == AFFIRM ||
-                 ((number == SETTLE || number == TAKE_OFFER) && row->operation_count == 1);
+                 (number == TAKE_OFFER && row->operation_count == 1);
     if (rules_version > row->rules_version)
         row->rules_version = rules_version;
     return 1;
@@ -308,10 +309,12 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
     }
     row->operations_at = (uint32_t)reader->position;
     row->operation_count = (uint32_t)count;
+    uint32_t only_instructions = 1;
     row->plain = row->bulk = row->rules_version = 1;
     for (uint64_t i = 0; i < count; i++)
-        if (!read_operation(reader, row))
+        if (!read_operation(reader, row, &only_instructions))
             return P2L_MALFORMED;
+    row->bulk |= only_instructions; /* what a settlement moves is told apart, and cannot be sorted among transfers */
     body_end = reader->position;
     if (!p2l_read_array(reader, &count))
         return P2L_MALFORMED;

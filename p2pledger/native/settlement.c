@@ -7,6 +7,7 @@
  *
  * Holdings change in the books, and are written together at the end; instructions and the queue change at once. */
 
+#include "credit.h"
 #include "dealings.h"
 #include "matching.h"
 
@@ -120,7 +121,7 @@ static int move_all(struct p2l_dealings *dealings, const uint8_t *id, const stru
                     const struct gift *gifts, int gift_count, uint8_t operation)
 {
     const struct p2l_spot reserved = {BUCKET_SETTLING, id};
-    if (!p2l_books_reserve_notes(dealings->books, (size_t)(gift_count + P2L_MOVE_NOTES * leg_count)))
+    if (!p2l_books_reserve_notes(dealings->books, dealings->books->note_count + (size_t)(gift_count + P2L_MOVE_NOTES * leg_count)))
         return 0;
     for (int i = 0; i < gift_count; i++)
         if (!p2l_reserve(dealings, gifts[i].asset, gifts[i].giver, reserved, gifts[i].amount, operation))
@@ -161,6 +162,7 @@ static int settle(struct p2l_dealings *dealings, const uint8_t *id, uint8_t oper
     makers[1] = row.has_pair ? follower.by : row.by;
     if (gift_count < 0 || !is_permitted(dealings, makers, gifts, gift_count) ||
         !venue_is_on(dealings, &row, gifts, gift_count) || may_bring_claim(dealings, &row, gifts, gift_count) ||
+        !p2l_free_credit(dealings, &row, legs, leg_count, operation) ||
         !move_all(dealings, id, legs, leg_count, gifts, gift_count, operation))
         return 0;
 

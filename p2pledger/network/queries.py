@@ -16,6 +16,7 @@ from p2pledger.ledger.books import Readable
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.market.reading import views
+from p2pledger.ledger.market.reading.credit import check_trades
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.ledger.proofs import prove
 from p2pledger.ledger.rule import BlockContext
@@ -59,6 +60,7 @@ _READ_BY_VIEWS: Final = (
     Table.OWNERS,
     Table.BENEFICIARIES,
     Table.INSTRUCTIONS,
+    Table.CREDIT,
     Table.ORDERS,
     Table.STATEMENTS,
     Table.ESCROWS,
@@ -202,7 +204,7 @@ def _about(state: State, query: Query, reader: Reader) -> answers.Reply:
 def _answered(query: Query, respond: Callable[[], answers.Reply | answers.ForksAnswer]) -> Answer:
     try:
         return Answer(query.request, "", respond().values())
-    except _NoAnswer as refusal:
+    except (_NoAnswer, views.NoView) as refusal:
         return Answer(query.request, refusal.code, (refusal.sentence,))
     except NotEntitled as refusal:
         return Answer(query.request, "not_entitled", (str(refusal),))
@@ -313,6 +315,11 @@ def _simulate(node: Node, fields: Fields, reader: Reader) -> answers.SimulationA
     )
     code, operation = result.receipt.code, result.receipt.operation
     return answers.SimulationAnswer(code, operation, height, time_ms, node.final_height, result.state_root, result.rule)
+
+
+def _check(node: Node, fields: Fields, reader: Reader) -> answers.Reply:
+    """Pre-trade checks. A full call costs less than handing it to a worker would, so it is answered at once."""
+    return check_trades(node.final_version, node.final_height, node.final_block.header.time_ms + 1, fields, reader)
 
 
 def _row(node: Node, fields: Fields, reader: Reader) -> answers.RowAnswer:
@@ -545,6 +552,7 @@ _KINDS: Final[dict[str, tuple[int, Callable[[Node, Fields, Reader], answers.Repl
     "batch": (1, _batch),
     "lookup": (1, _lookup),
     "simulate": (1, _simulate),
+    "check": (4, _check),
     "row": (2, _row),
     "proofs": (1, _proofs),
     "index": (0, _index),

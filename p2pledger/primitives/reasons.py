@@ -141,6 +141,8 @@ class Reason(IntEnum):
     BAD_REPO = 211, "The terms or the state of the repo do not allow this."
     STALE_PRICE = 212, "No publisher of the agreement has given a price that is recent enough."
     MARGIN_SHORT = 213, "The collateral would not cover what is owed."
+    OVER_LIMIT = 220, "The amount exceeds what is left of a credit line, a limit or a committed position."
+    UNKNOWN_LIMIT = 221, "There is no such limit or committed position, or it has ended."
     BAD_PART = 230, "The trade cannot be settled in part, or allocated, in this way."
     BAD_FAIL_RULES = 231, "The market's rules for late trades are missing or do not fit."
 

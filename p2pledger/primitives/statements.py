@@ -12,6 +12,7 @@ from functools import cache
 from typing import Any, Final, TypeVar
 
 from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.credit_statements import Limits
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.forms import form_of, function_of, reader_of
@@ -719,6 +720,7 @@ Record = (
     | InstructionReasons
     | OrderRecords
     | Breaks
+    | Limits
     | FailRules
     | Penalties
     | Settled

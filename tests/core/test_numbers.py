@@ -8,6 +8,8 @@ from pathlib import Path
 import p2pledger
 from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays
 from p2pledger.ledger.market.conditions.markets import MarketRow
+from p2pledger.ledger.market.dealings.commitments import CommitmentRow
+from p2pledger.ledger.market.dealings.credit import UseRow
 from p2pledger.ledger.market.dealings.instructions import (
     EXPIRY_BUSINESS_DAYS,
     RULES_VERSION,
@@ -17,9 +19,11 @@ from p2pledger.ledger.market.dealings.instructions import (
 )
 from p2pledger.ledger.market.dealings.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
 from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.tables import AssetFlag, Table
+from p2pledger.ledger.tables import AccountFlag, AssetFlag, Table
+from p2pledger.primitives.credit_statements import CheckVerdict
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
+from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Origin, Settle
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
@@ -54,6 +58,10 @@ def rendered() -> str:
         ("Operations", {name: kind.code for name, kind in operations.items()}),
         ("Tables of the state", {table.name: int(table) for table in Table}),
         ("Flags of assets", {f"ASSET_{flag.name}": int(flag) for flag in AssetFlag}),
+        ("Flags of accounts", {f"ACCOUNT_{flag.name}": int(flag) for flag in AccountFlag}),
+        ("Kinds of limits", {f"LIMIT_{kind.name}": int(kind) for kind in LimitKind}),
+        ("Other kinds of rows of CREDIT", {"COMMITMENT": CommitmentRow.kind, "CREDIT_USE": UseRow.kind}),
+        ("Verdicts of pre-trade checks", {f"VERDICT_{verdict.name}": int(verdict) for verdict in CheckVerdict}),
         ("Buckets of a holding", {f"BUCKET_{bucket.name}": int(bucket) for bucket in Bucket}),
         ("Kinds of due work", {f"DUE_{kind.name}": int(kind) for kind in DueKind}),
         ("Roles of parties", {f"ROLE_{number.name}": int(number) for number in RoleNumber}),

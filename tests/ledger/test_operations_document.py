@@ -31,6 +31,7 @@ SUBJECTS = (
     (80, "Orders of authority and escrows"),
     (96, "Netting"),
     (104, "Repos and pledges"),
+    (116, "Limits and committed positions"),
 )
 """The first code of each subject, and its title."""
 

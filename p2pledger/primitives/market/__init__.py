@@ -8,6 +8,7 @@ from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.actions import ACTION_OPERATIONS
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS
 from p2pledger.primitives.market.contracts import CONTRACT_OPERATIONS
+from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.instructions import INSTRUCTION_OPERATIONS
@@ -42,6 +43,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *NETTING_OPERATIONS,
     # Repos and pledges, from 104.
     *REPO_OPERATIONS,
+    # Limits and committed positions, from 116.
+    *CREDIT_OPERATIONS,
     # Late trades and block trades, from 123.
     *FAIL_OPERATIONS,
 )

@@ -17,3 +17,4 @@ class Bucket(IntEnum):
     PENDING = 4
     PAID_IN = 5
     PLEDGED = 6
+    COMMITTED = 7

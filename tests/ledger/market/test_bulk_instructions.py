@@ -310,7 +310,7 @@ def test_a_participant_settles_in_bulk(world: World) -> None:
     world.refuse("too_early", settle(second.id, "alice"), "alice")
     world.refuse("not_a_participant", settle(second.id, "carol"), "carol")
     two = [settle(trade(world, TODAY).id, "bob") for _ in range(2)]
-    assert not in_bulk(world, two, "bob")
+    assert in_bulk(world, two, "bob")
 
 
 def test_what_is_locked_or_held_is_left_to_the_rules(world: World) -> None:

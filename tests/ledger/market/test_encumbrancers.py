@@ -42,6 +42,7 @@ def test_each_can_do_what_the_table_of_powers_says_of_its_bucket(power: Power) -
         (Bucket.PENDING, "payment"),
         (Bucket.PAID_IN, "corporate action"),
         (Bucket.PLEDGED, "contract"),
+        (Bucket.COMMITTED, "venue"),
     ],
 )
 def test_what_keeps_a_spot_is_known_by_its_rows(bucket: Bucket, name: str) -> None:

@@ -19,6 +19,7 @@ from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus, orders_over
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome, missing_cells, render
+from p2pledger.ledger.market.dealings.commitments import Position
 from p2pledger.ledger.market.holdings.buckets import FACTS, FREE_SPOT, Spot, amount_in
 from p2pledger.ledger.tables import AccountFlag
 from p2pledger.primitives.dates import day_text
@@ -26,6 +27,7 @@ from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import AgreeContract, EndContract, SecureContract
+from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.money import CancelPayment, PayAcross
 from p2pledger.primitives.market.offers import TakeOffer
@@ -33,6 +35,7 @@ from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
 from p2pledger.primitives.transactions import Define, Issue, Lock, Release, Transfer
 from tests.ledger.market.authority import by_authority, release
+from tests.ledger.market.credit_world import SSE, sale, two_venues
 from tests.ledger.market.market_world import (
     BASE_CASH,
     BOND,
@@ -90,6 +93,7 @@ def scene_of(bucket: Bucket) -> Scene:
         Bucket.PENDING: _pending,
         Bucket.PAID_IN: _paid_in,
         Bucket.PLEDGED: _pledged,
+        Bucket.COMMITTED: _committed,
     }[bucket]()
 
 
@@ -191,6 +195,18 @@ def _pledged() -> Scene:
         return world.free("bob", BOND) == before + UNITS
 
     return Scene(world, BOND, Spot(Bucket.PLEDGED, contract.id), use, (EndContract(contract.id), "alice", "bob"))
+
+
+def _committed() -> Scene:
+    world = _with_units(two_venues())
+    world.do(CommitUnits(ALICE, SSE, BOND, UNITS), "alice")
+
+    def use() -> bool:
+        trade = sale(UNITS)
+        return world.judged([trade, settle(trade.id, "sse")], "sse")[0] == "ok"
+
+    spot = Spot(Bucket.COMMITTED, Position(ALICE, BOND, SSE).reference)
+    return Scene(world, BOND, spot, use, (ReleaseUnits(ALICE, ALICE, SSE, BOND), "alice"))
 
 
 # The table itself ----------------------------------------------------------------------------------------------------

@@ -183,6 +183,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "instruction": (trade.id,),
         "instructions": (b"", b"", 100),
         "forecast": (trade.id,),
+        "limits": (ALICE, b""),
         "tasks": (ALICE,),
         "netting": ("NET",),
         "cycle_nets": ("NET", 0, b"", b""),

@@ -24,6 +24,8 @@ The thoughts behind the cells:
 * What an issuer has *paid in* is there for the holders of his bond, whose claims are older than the order. Only what is
   left over comes back to him, and meets the order then. The same goes for what is *pledged* under a contract: the
   other side has relied on it.
+* *Committed* units wait for trades that are not irrevocable yet. If orders had to wait for them, a holder could sell
+  his way out through the venue. A freeze stops the trades, and a power that takes ends the position.
 * A *release* lifts one order wherever its units are. What others have upon them stays.
 """
 
@@ -98,6 +100,11 @@ TABLE: Final[Mapping[tuple[Bucket, Power], Outcome]] = MappingProxyType(
         (Bucket.PLEDGED, Power.CLAWBACK): _LATER,
         (Bucket.PLEDGED, Power.FORCED_TRANSFER): _REFUSED,
         (Bucket.PLEDGED, Power.RELEASE): _NOW,
+        (Bucket.COMMITTED, Power.FREEZE): _NOW,
+        (Bucket.COMMITTED, Power.PARTIAL_FREEZE): _NOW,
+        (Bucket.COMMITTED, Power.CLAWBACK): _NOW,
+        (Bucket.COMMITTED, Power.FORCED_TRANSFER): _NOW,
+        (Bucket.COMMITTED, Power.RELEASE): _NOW,
     }
 )
 """What becomes of a unit in a bucket under a power."""

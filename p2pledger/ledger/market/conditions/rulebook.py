@@ -62,6 +62,8 @@ ARTICLES: Final[tuple[Article, ...]] = (
     Article("validators keep the ledger", ("set_validators", "report", "activate_rules")),
     Article("parties instruct, affirm and settle trades of their own",
             ("instruct", "add_legs", "affirm", "set_hold", "cancel", "lock_instruction", "settle", "authorise_venue")),
+    Article("grantors set limits, holders commit, venues reserve",
+            ("set_limit", "end_limit", "commit_units", "reserve_units", "release_units")),
     Article("depositories write in their own register only",
             ("define", "describe", "set_status", "set_venue", "set_holder_rules", "reconcile"), keeper=True),
     Article("depositories link their own register only", ("agree_link", "end_link"), keeper=True),

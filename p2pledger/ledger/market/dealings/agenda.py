@@ -24,6 +24,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import end_record_days
 from p2pledger.ledger.market.dealings.agreement import expire_instruction
 from p2pledger.ledger.market.dealings.bonds import service_bond
+from p2pledger.ledger.market.dealings.commitments import return_due
 from p2pledger.ledger.market.dealings.contracts import execute_contract
 from p2pledger.ledger.market.dealings.escrow import expire_escrow
 from p2pledger.ledger.market.dealings.fails.collection import collect_penalties
@@ -79,6 +80,7 @@ HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
         DueKind.REPO: settle_repo,
         DueKind.REPO_MARGIN: value_agreement,
         DueKind.REPO_DEBT: collect_debt,
+        DueKind.RETURN_COMMITTED: return_due,
     }
 )
 """Who does what. Each domain adds its own."""

@@ -33,6 +33,7 @@ from p2pledger.ledger.market.conditions.parties import holder_of, same_party
 from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.dealings import matching
 from p2pledger.ledger.market.dealings.closures import has_more_time, moved_on
+from p2pledger.ledger.market.dealings.credit import free_credit, use_commitments, use_limits
 from p2pledger.ledger.market.dealings.instructions import (
     AffirmationRow,
     InstructionRow,
@@ -138,6 +139,8 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
     if row.origin is Origin.VENUE:
         if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
             row = _without_authority(books, identifier, row)
+        else:
+            row = use_commitments(books, place, identifier, row)
         match_instruction(books, place, identifier, row)
         return
     if not row.counterparty:
@@ -187,6 +190,7 @@ def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matchi
 
 def match_instruction(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """It is matched: from now on it is due at the settlement times of its calendar, from its day on."""
+    use_limits(books, identifier, row)
     calendar = require_calendar(books, row.calendar)
     row = moved_on(books, row)
     due_ms = first_attempt_ms(books, calendar, row.effective_day, place.time_ms)
@@ -262,6 +266,7 @@ def close(
     books: Books, identifier: bytes, row: InstructionRow, processing: Processing, reason: IsoReason, rule: str = ""
 ) -> None:
     """Ends an instruction that holds no units: it leaves the queue, and is no longer looked for."""
+    free_credit(books, identifier, row)
     if row.processing is Processing.ACCEPTED and row.matched is Matched.UNMATCHED and row.counterparty:
         matching.strike(books, identifier, statement_of(books, identifier, row))
     row = with_due(books, identifier, row, None, 0)

@@ -14,6 +14,7 @@ from typing import Final, Protocol
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.ledger.market.conditions.markets import market_key_of
+from p2pledger.ledger.market.dealings.commitments import Position, end_for_order
 from p2pledger.ledger.market.dealings.contracts import ContractRow
 from p2pledger.ledger.market.dealings.escrow import pass_on
 from p2pledger.ledger.market.dealings.instructions import takers_of
@@ -73,6 +74,7 @@ ENCUMBRANCERS: Final[tuple[Encumbrancer, ...]] = (
     Encumbrancer("contract", Bucket.PLEDGED, Table.CONTRACTS, key=ContractRow.key),
     Encumbrancer("repo", Bucket.PLEDGED, Table.REPOS, key=RepoRow.key),
     Encumbrancer("repo margin", Bucket.PLEDGED, Table.REPOS, key=AgreementRow.key),
+    Encumbrancer("venue", Bucket.COMMITTED, Table.CREDIT, withdraw=end_for_order, key=Position.key),
 )
 """All that encumber units. Several may share a bucket."""
 

@@ -22,6 +22,7 @@ from p2pledger.ledger.market.dealings.agreement import (
     take_legs,
     with_participant,
 )
+from p2pledger.ledger.market.dealings.credit import use_limits
 from p2pledger.ledger.market.dealings.instructions import (
     AffirmationRow,
     InstructionRow,
@@ -72,7 +73,7 @@ class InstructRule:
     changes     the instruction, its legs, its participants, its item in the queue; with all legs there it is accepted,
                 and matched with a waiting instruction of the counterparty, if one says the same
     refuses     not_permitted, identifier_used, unknown_account, self_trade, unknown_calendar, bad_value_date, late,
-                bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off
+                bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off, over_limit
     """
 
     def must_sign(self, books: Books, operation: Instruct) -> Iterator[bytes]:
@@ -128,7 +129,7 @@ class AddLegsRule:
     changes     the legs, the participants; with the last leg the instruction is entered, as under *instruct*
     refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, bad_legs,
                 for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off;
-                with the last one: bad_value_date, late
+                with the last one: bad_value_date, late, over_limit
     """
 
     def must_sign(self, books: Books, operation: AddLegs) -> Iterator[bytes]:
@@ -152,7 +153,8 @@ class AffirmRule:
     signed by   account
     needs       an accepted instruction that is not locked; the digest over its days and all of its legs
     changes     the participant's row; the instruction is matched if this was the agreement that it waited for
-    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable, bad_legs
+    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable, bad_legs,
+                over_limit
     """
 
     def must_sign(self, books: Books, operation: Affirm) -> Iterator[bytes]:
@@ -170,6 +172,7 @@ class AffirmRule:
         books.put(AffirmationRow, affirmation_key(identifier, operation.account), replace(said, affirmed=True))
         row = replace(row, affirmed=row.affirmed + 1)
         if row.matched is Matched.MATCHED:
+            use_limits(books, identifier, row)
             put_instruction(books, identifier, row)
         elif not row.counterparty:
             match_if_all_agree(books, place, identifier, row)

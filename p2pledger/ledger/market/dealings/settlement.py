@@ -44,6 +44,7 @@ from p2pledger.ledger.market.conditions.parties import has_role, holder_of
 from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.dealings.agreement import close
 from p2pledger.ledger.market.dealings.closures import is_postponed, moved_on
+from p2pledger.ledger.market.dealings.credit import draw_commitments, free_credit
 from p2pledger.ledger.market.dealings.fails.parts import Trade, cut_off_part, greatest_part, trade_of
 from p2pledger.ledger.market.dealings.fails.penalties import note_fail, note_part
 from p2pledger.ledger.market.dealings.instructions import (
@@ -179,6 +180,7 @@ def lock_instruction(
     calendar, day = _require_lockable(books, place, row)
     legs = legs_of(books, identifier)
     guarded = _judged(books, place, row, legs)
+    draw_commitments(books, place, identifier, row, operation)
     _reserve(books, place, identifier, legs, operation)
     if guarded:
         # The guards judge each leg in books in which the legs before it have moved, as they will; then all is undone.
@@ -278,6 +280,7 @@ def mark_settled(
 
     Every way of settling ends here. It never refuses.
     """
+    free_credit(books, identifier, row)
     note_claims(books, place, identifier, row, legs)
     row = with_due(books, identifier, row, None, 0)
     final = Moment(place.height, place.time_ms)
@@ -414,7 +417,7 @@ def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: 
     mark = books.mark()
     try:
         trade = trade_of(books, identifier, row)
-        settle_part(books, place, identifier, row, trade, greatest_part(books, trade), 0)
+        settle_part(books, place, identifier, row, trade, greatest_part(books, identifier, row, trade), 0)
     except Refused:
         books.back_to(mark)
         return False

@@ -95,6 +95,13 @@ FACTS: Final[Mapping[Bucket, Fact]] = MappingProxyType(
             "account",
             "the contract: its end, a default, or who is secured",
         ),
+        Bucket.COMMITTED: Fact(
+            "set aside for a venue",
+            "account, until a trade of the venue settles",
+            "account",
+            "account",
+            "the holder what is unused, the venue what it has reserved; the end of the day",
+        ),
     }
 )
 """Each bucket has its facts; a test wants them complete."""

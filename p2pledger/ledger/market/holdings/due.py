@@ -39,6 +39,7 @@ class DueKind(IntEnum):
     REPO = 18
     REPO_MARGIN = 19
     REPO_DEBT = 20
+    RETURN_COMMITTED = 21
     ASSESS_PENALTIES = 23
     COLLECT_PENALTIES = 24
 

@@ -93,13 +93,14 @@ class MovedInBulk:
 
 
 _MOVED: Final = Struct(">IBBB32s16s32s32sQ")
+_CAUSES: Final = {Bucket.SETTLING: Cause.SETTLEMENT, Bucket.COMMITTED: Cause.RETURN}
 
 
 def moved_in_bulk(data: bytes) -> Iterator[tuple[int, Movement]]:
     """The movements that the core tells apart (``Branch.dealings_moved``), each with the index of its transaction."""
     for index, operation, left, came, reference, asset, giver, taker, amount in _MOVED.iter_unpack(data):
         source, target = (Spot(Bucket(bucket), reference) if bucket else FREE_SPOT for bucket in (left, came))
-        cause = Cause.SETTLEMENT if source.bucket is Bucket.SETTLING else Cause.OWNER
+        cause = _CAUSES.get(source.bucket, Cause.OWNER)
         yield index, Movement(asset, giver, source, taker, target, amount, cause, operation)
 
 

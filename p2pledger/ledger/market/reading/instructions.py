@@ -9,6 +9,7 @@ from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.conditions.venues import Venue
 from p2pledger.ledger.market.dealings.closures import foreseen
+from p2pledger.ledger.market.dealings.credit import committed_to
 from p2pledger.ledger.market.dealings.instructions import (
     AffirmationRow,
     InstructionRow,
@@ -83,7 +84,7 @@ def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
     row = _require_instruction(read, identifier)
     standing = Standing(read, identifier, row)
     is_due = row.is_open and not row.is_locked and row.matched is Matched.MATCHED
-    short = short_of_legs(read, standing.legs) if is_due else ()
+    short = short_of_legs(read, standing.legs, committed_to(read.books, identifier, row)) if is_due else ()
     return InstructionReasons(_told(read, identifier, row, standing), standing.sentence, standing.sides(), short)
 
 

@@ -249,6 +249,7 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "transactions": Tells.OWN,  # and whatever one can name
         "lookup": Tells.NAMED,
         "simulate": Tells.NAMED,  # with signatures that hold
+        "check": Tells.OWN,  # and to a venue about the accounts that have authorised it
         "row": Tells.OWN,
         "proofs": Tells.OWN,
         "rows": Tells.OWN,
@@ -280,6 +281,7 @@ VIEWS: Final[Mapping[str, Tells]] = MappingProxyType(
         "instruction_list": Tells.OWN,
         "shortages": Tells.OWN,
         "order_records": Tells.OWN,
+        "limits": Tells.OWN,
         "breaks": Tells.PUBLIC,
         "fail_rules": Tells.PUBLIC,
         "penalties": Tells.OWN,

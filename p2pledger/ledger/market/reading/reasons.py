@@ -23,6 +23,7 @@ from typing import Final
 
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.dealings.agreement import statement_of
+from p2pledger.ledger.market.dealings.credit import committed_to
 from p2pledger.ledger.market.dealings.fails.parts import Pieces, trade_of
 from p2pledger.ledger.market.dealings.instructions import (
     InstructionRow,
@@ -215,7 +216,7 @@ class Standing:
         if number is None or number >= len(self.legs):
             return _Reason(str(row.reason), "something is missing")
         leg = self.legs[number]
-        short = short_of_legs(self._read, self.legs)
+        short = short_of_legs(self._read, self.legs, committed_to(self._read.books, self._identifier, row))
         who = self._read.called(leg.giver)
         told = "; ".join(map(lacks_text, short))
         if not told:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from types import MappingProxyType
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.dealings.instructions import LegRow
+from p2pledger.ledger.market.dealings.credit import committed_to
+from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow, legs_of
 from p2pledger.ledger.market.reading.access import NoView, Reading, operations_of
 from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -14,7 +16,7 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.statements import Shortages, ShortLine
 
-__all__ = ["given_by", "lacks_text", "short_line", "short_of_legs", "shortages"]
+__all__ = ["given_by", "lacks_text", "needed_free", "short_line", "short_of_legs", "shortages"]
 
 
 def short_line(read: Reading, account: bytes, asset: bytes, needed: int, free: int) -> ShortLine:
@@ -35,11 +37,19 @@ def given_by(legs: Iterable[LegRow]) -> dict[tuple[bytes, bytes], int]:
     return given
 
 
-def short_of_legs(read: Reading, legs: Iterable[LegRow]) -> tuple[ShortLine, ...]:
+def needed_free(read: Reading, identifier: bytes, row: InstructionRow) -> dict[tuple[bytes, bytes], int]:
+    """(giver, asset) -> what an instruction takes of his free units: what he gives, less what is committed to it."""
+    given, committed = given_by(legs_of(read.books, identifier)), committed_to(read.books, identifier, row)
+    return {side: amount - committed.get(side, 0) for side, amount in given.items()}
+
+
+def short_of_legs(
+    read: Reading, legs: Iterable[LegRow], committed: Mapping[tuple[bytes, bytes], int] = MappingProxyType({})
+) -> tuple[ShortLine, ...]:
     """Who does not have free what he gives by these legs, as things are now; of those whose holdings one may read."""
     found = []
     for (giver, asset), needed in given_by(legs).items():
-        free = read.books.holding(asset, giver).free
+        free = read.books.holding(asset, giver).free + committed.get((giver, asset), 0)
         if free < needed and read.scope.may_read(giver, asset):
             found.append(short_line(read, giver, asset, needed, free))
     return tuple(found)

@@ -11,19 +11,20 @@ from p2pledger.ledger.market.dealings.bonds import BondRow
 from p2pledger.ledger.market.dealings.closures import foreseen
 from p2pledger.ledger.market.dealings.contracts import ContractStatus, MarginRow, require_contract
 from p2pledger.ledger.market.dealings.escrow import EscrowRow
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, Matched, legs_of, participants_of
+from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, Matched, participants_of
 from p2pledger.ledger.market.dealings.market_claims import amount_due, claims_end_ms, claims_of
 from p2pledger.ledger.market.dealings.payments import Payment, PaymentStatus, queue_of
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.breaks import break_text, breaks_of
 from p2pledger.ledger.market.reading.contracts import margin_needs, needed_by, untold_text
+from p2pledger.ledger.market.reading.credit import limit_tasks
 from p2pledger.ledger.market.reading.fails import buy_in_tasks, debt_tasks, price_tasks
 from p2pledger.ledger.market.reading.income import lacking, missing_text, unpaid_actions
 from p2pledger.ledger.market.reading.netting import is_funded_net, netting_tasks
 from p2pledger.ledger.market.reading.reasons import Standing, moved_text
 from p2pledger.ledger.market.reading.repos import repo_tasks
-from p2pledger.ledger.market.reading.shortages import given_by, lacks_text, short_line
+from p2pledger.ledger.market.reading.shortages import lacks_text, needed_free, short_line
 from p2pledger.ledger.tables import Table, register_of
 from p2pledger.primitives.amounts import amount_text
 from p2pledger.primitives.codec import U64_MAX, Fields
@@ -66,6 +67,7 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
         elif item.kind is DueKind.PAY_CLAIMS:
             lines += _claim_tasks(read, item, accounts)
     lines += netting_tasks(read, accounts)
+    lines += limit_tasks(read, accounts)
     lines += _funding_tasks(read, accounts)
     lines += price_tasks(read, assessments, accounts)
     lines += debt_tasks(read, accounts)
@@ -133,7 +135,7 @@ def _cover_tasks(
 ) -> Iterator[TaskLine]:
     """What has to come in before the instruction is tried next. Nothing is reserved for it yet, so what others take
     that are due before it is gone; what they may bring is not counted on."""
-    for (giver, asset), needed in given_by(legs_of(read.books, identifier)).items():
+    for (giver, asset), needed in needed_free(read, identifier, row).items():
         if giver not in accounts:
             continue
         free = left.setdefault((giver, asset), read.books.holding(asset, giver).free)

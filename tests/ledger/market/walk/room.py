@@ -62,6 +62,7 @@ from p2pledger.primitives.market.calendars import (
     ReopenDay,
     SetCalendar,
 )
+from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.instructions import Leg, Origin
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
@@ -89,6 +90,7 @@ from tests.ledger.market.market_world import (
 )
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk import fails, netting, repos
+from tests.ledger.market.walk.credit import draw_credit
 from tests.ledger.market.walk.stage import (
     COINS,
     CUSTODY,
@@ -283,6 +285,8 @@ class Room:
             return netting.drawn(self, kind)
         if kind in REPO_OPERATIONS:
             return repos.draw(self, kind)
+        if kind in CREDIT_OPERATIONS:
+            return draw_credit(self, kind)
         if kind in FAIL_OPERATIONS:
             return fails.draw(self, kind)
         operation = getattr(self, operation_name(kind))()

@@ -67,6 +67,7 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
+from tests.ledger.market.walk.credit import recount_credit
 from tests.ledger.market.walk.ways import Act, Spot, spots, trespasses
 from tests.ledger.small_market import copy_into, header, key
 
@@ -273,6 +274,7 @@ class Stage:
         """Per asset and register, from rows alone."""
         assert check_conservation(self.version) == []
         assert check_registers(self.version) == []
+        recount_credit(self.books)
         assert check_native(self.version) == []
 
     def _look_at_promises(self, before: core.Version, acts: Sequence[Act]) -> None:

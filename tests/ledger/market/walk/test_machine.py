@@ -83,6 +83,10 @@ class Market(RuleBasedStateMachine):
         self._step(chance, 57, 64)
 
     @rule(chance=CHANCE)
+    def limit_and_commit(self, chance: int) -> None:
+        self._step(chance, 116, 122)
+
+    @rule(chance=CHANCE)
     def pay_and_cross(self, chance: int) -> None:
         self._step(chance, 65, 79)
 

@@ -22,6 +22,8 @@ won, and adds up what the operations that succeeded, and the due work whose time
     paid_in     withdraw_action, due work on its corporate action             who holds the asset, or held it
                                                                               then; the owner's free units
     pledged     release_collateral, end_contract, due work on its contract    the owner's free units; the other side's
+    committed   release_units, the end of the day; a trade of its venue;      the owner's free units; the taker; the
+                clawback and forced transfer                                  order's target
 
 What is not in this list is a trespass. An account may hold more of an asset only if one of these ways leads to it, or
 an order that takes what comes in elsewhere names it as its target.
@@ -41,6 +43,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, Enti
 from p2pledger.ledger.market.conditions.money import Money
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.conditions.parties import accounts_of
+from p2pledger.ledger.market.dealings.commitments import Position
 from p2pledger.ledger.market.dealings.contracts import ContractRow, MarginRow
 from p2pledger.ledger.market.dealings.escrow import EscrowRow
 from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow
@@ -52,13 +55,14 @@ from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import Holding, Lock, Table
 from p2pledger.primitives.market import actions, contracts, escrow, instructions, links, money, offers, orders
+from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, ReserveUnits
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.transactions import Issue, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.transactions import Lock as LockUnits
 from tests.ledger.market.walk import fails, netting, repos
 
-FREE, LOCKED, SETTLING, ESCROWED, PENDING, PAID_IN, PLEDGED = Bucket
+FREE, LOCKED, SETTLING, ESCROWED, PENDING, PAID_IN, PLEDGED, COMMITTED = Bucket
 Spot = tuple[bytes, bytes, Bucket, bytes]
 """Asset, account, bucket, reference."""
 
@@ -168,6 +172,8 @@ class _Walked:
             match item.kind:
                 case DueKind.SETTLE | DueKind.RECYCLE:
                     self._settlement(item.reference)
+                case DueKind.RETURN_COMMITTED:
+                    self._committed_out(self.row(Position, Position.key(item.reference)))
                 case DueKind.OFFER_EXPIRY:
                     self._offer_back(item.reference)
                 case DueKind.ESCROW_EXPIRY:
@@ -205,8 +211,18 @@ class _Walked:
                 identifier = self._principal(act.instruction)
                 for leg in self._legs(identifier):
                     ways.set_aside(leg.asset, leg.giver, SETTLING, leg.amount, identifier)
+                    self._drawn(identifier, leg)
             case instructions.Settle():
                 self._settlement(self._principal(act.instruction))
+            case CommitUnits() | ReserveUnits():
+                position = Position(act.account, act.asset, act.venue)
+                # A reservation also refills what an order has taken from under open trades.
+                was = position.read(self.before) if isinstance(act, ReserveUnits) else None
+                ways.set_aside(
+                    act.asset, act.account, COMMITTED, act.amount + (was.used if was else 0), position.reference
+                )
+            case ReleaseUnits():
+                self._committed_out(Position(act.account, act.asset, act.venue), act.amount)
             case offers.PlaceOffer():
                 ways.set_aside(act.gives, act.by, ESCROWED, act.gives_amount * act.lots, act.id)
             case offers.TakeOffer():
@@ -324,11 +340,20 @@ class _Walked:
                 self.found.leave(leg.asset, leg.giver, SETTLING, leg.amount, identifier)
             else:
                 self.found.leave(leg.asset, leg.giver, FREE, leg.amount)
+                self._drawn(identifier, leg)
             self.found.gains.add((leg.asset, leg.taker))
             # What the units earn may pass on in the same block, to either side.
             for row_key, _ in self.before.rows(OpenAction, OpenAction.prefix(leg.asset)):
                 self._income_passed(row_key[17:49], leg.amount, leg.giver, leg.taker)
                 self._income_passed(row_key[17:49], leg.amount, leg.taker, leg.giver)
+
+    def _drawn(self, identifier: bytes, leg: LegRow) -> None:
+        self._committed_out(Position(leg.giver, leg.asset, self.row(InstructionRow, identifier).by), leg.amount)
+
+    def _committed_out(self, position: Position, amount: int = 0) -> None:
+        """So much, or all."""
+        spot = position.asset, position.account, COMMITTED, position.reference
+        self.found.out[spot] += amount or self.spots.get(spot, 0)
 
     def _offer(self, identifier: bytes) -> OfferRow:
         row = self.row(OfferRow, identifier)

@@ -16,6 +16,7 @@ from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.dealings.credit import committed_to, pass_credit
 from p2pledger.ledger.market.dealings.instructions import (
     AffirmationRow,
     InstructionRow,
@@ -89,6 +90,11 @@ class Trade:
         """Who has to agree to a cut: everybody who gives, and who receives the securities."""
         return list(dict.fromkeys([*(leg.giver for leg in self.legs), self.delivery.taker]))
 
+    def numbers_in_piece(self, quantity: int) -> dict[int, int]:
+        """The number of each leg that has a share in a piece of so many units -> its number in the piece."""
+        shared = [at for at, leg in enumerate(self.legs) if leg.amount * quantity >= self.delivery.amount]
+        return {at: number for number, at in enumerate(shared)}
+
     def cut(self, quantity: int) -> tuple[list[LegRow], Trade]:
         """(the legs of so many units, the rest). A fee that rounds to nothing is left to the rest."""
         shares = [(leg, leg.amount * quantity // self.delivery.amount) for leg in self.legs]
@@ -125,14 +131,14 @@ def require_consent(
         raise Refused(Reason.BAD_PART, f"below the least quantity of {amount_text(least, decimals)}")
 
 
-def greatest_part(books: Books, trade: Trade) -> int:
-    """The most units, fewer than all, for which every giver has its exact share free."""
+def greatest_part(books: Books, identifier: bytes, row: InstructionRow, trade: Trade) -> int:
+    """The most units, fewer than all, for which every giver has its exact share free or committed to the trade."""
     given: dict[tuple[bytes, bytes], int] = {}
     for leg in trade.legs:
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
-    most = trade.delivery.amount - 1
+    most, committed = trade.delivery.amount - 1, committed_to(books, identifier, row)
     for (giver, asset), needed in given.items():
-        free = books.holding(asset, giver).free - allocated(books, giver, asset)
+        free = books.holding(asset, giver).free - allocated(books, giver, asset) + committed.get((giver, asset), 0)
         most = min(most, trade.delivery.amount * free // needed)
     return most
 
@@ -148,7 +154,9 @@ def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Tr
     _write(books, identifier, row, rest.legs)
     if row.pair:
         _write(books, row.pair, require_instruction(books, row.pair), rest.legs)
-    return add_piece(books, identifier, row, before.parts + 1, legs)
+    part = add_piece(books, identifier, row, before.parts + 1, legs)
+    pass_credit(books, identifier, row, part, trade.numbers_in_piece(quantity))
+    return part
 
 
 def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int, legs: Sequence[LegRow]) -> bytes:

@@ -12,6 +12,7 @@ from p2pledger.ledger.market.conditions.calendars import calendar_key, require_c
 from p2pledger.ledger.market.conditions.fail_rules import CategoryRow, FailRulesRow, fail_rules_of
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.dealings.agreement import close, with_participant
+from p2pledger.ledger.market.dealings.credit import committed_to, pass_credit
 from p2pledger.ledger.market.dealings.fails.parts import (
     PartialConsent,
     Pieces,
@@ -211,10 +212,12 @@ class AllocateBlockRule:
         pieces = books.row(Pieces, Pieces.key(identifier)) or Pieces()
         reason = waiting_reason(require_calendar(books, row.calendar), row, place.time_ms)
         for number, allocation in enumerate(operation.allocations, pieces.parts + 1):
+            numbers = rest.numbers_in_piece(allocation.quantity)
             legs, rest = rest.cut(allocation.quantity)
             swap = {operation.account: allocation.account}
             legs = [LegRow(swap.get(x.giver, x.giver), swap.get(x.taker, x.taker), x.asset, x.amount) for x in legs]
             piece = add_piece(books, identifier, row, number, legs)
+            pass_credit(books, identifier, row, piece, numbers)
             made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)
             made = with_due(books, piece, made, DueKind.SETTLE, row.due_ms)
             put_instruction(books, piece, replace(made, reason=reason))
@@ -239,6 +242,8 @@ class AllocateBlockRule:
         facing += [leg.giver for leg in trade.legs if leg.taker == account]
         if any(same_party(books, each.account, other) for each in operation.allocations for other in facing):
             raise Refused(Reason.SELF_TRADE)
+        if row.by not in operation.agreed_by and any(giver == account for giver, _ in committed_to(books, block, row)):
+            raise Refused(Reason.BAD_PART, "the venue signs an allocation that frees committed units")
         silent = [side for side in trade.sides if side != account and side not in operation.agreed_by]
         if silent and not all(same_party(books, account, each.account) for each in operation.allocations):
             raise Refused(Reason.BAD_PART, "the other side signs an allocation to another party")

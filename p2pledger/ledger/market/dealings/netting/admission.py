@@ -18,6 +18,7 @@ from p2pledger.ledger.market.conditions.markets import member_of, next_cycle_ms
 from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.dealings.closures import moved_on
+from p2pledger.ledger.market.dealings.credit import committed_to, draw_commitments
 from p2pledger.ledger.market.dealings.instructions import (
     RULES_VERSION,
     AffirmationRow,
@@ -31,7 +32,7 @@ from p2pledger.ledger.market.dealings.netting.cover import Prices
 from p2pledger.ledger.market.dealings.netting.cycles import STOPPED, Cycle, Entry, Phase, effect_of, rank_of
 from p2pledger.ledger.market.dealings.netting.defaults import close_out, waiting_trade
 from p2pledger.ledger.market.dealings.netting.novation import MOST_NETTED_LEGS, Trade, is_guaranteed, novate
-from p2pledger.ledger.market.dealings.settlement import judge_instruction, mark_settled, settle_due
+from p2pledger.ledger.market.dealings.settlement import judge_instruction, mark_settled, settle_due, settle_instruction
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import Due, DueKind, due_key
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -39,6 +40,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["as_locked", "enter", "gather", "is_nettable", "settle_against_cap", "withdraw_promises"]
@@ -108,7 +110,7 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
     books, row = cycle.books, moved_on(cycle.books, trade.row)
     if row is not trade.row:
         trade = trade._replace(row=row)
-    if is_nettable(books, judged, trade) and enter(cycle, trade):
+    if is_nettable(books, judged, trade) and (_settles_committed(cycle, trade) or enter(cycle, trade)):
         return
     if row.due_ms > cycle.place.time_ms:
         return  # The cycle closes early, and the instruction keeps its time.
@@ -120,6 +122,20 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
         return
     books.put(Due, due_key(row.due_ms, DueKind(row.due_kind), trade.identifier), None)
     settle_due(books, cycle.place, trade.identifier)
+
+
+def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
+    """Tries a trade with committed units gross. In the cycle an older trade could get them."""
+    books, (identifier, row, _) = cycle.books, trade
+    if row.origin is not Origin.VENUE or not committed_to(books, identifier, row):
+        return False
+    mark = books.mark()
+    try:
+        settle_instruction(books, cycle.place, identifier, row, 0)
+    except Refused:
+        books.back_to(mark)
+        return False
+    return True
 
 
 def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> bool:
@@ -145,6 +161,7 @@ def enter(cycle: Cycle, trade: Trade) -> bool:
     if not cycle.add(legs):
         withdraw_promises(books, legs)
         return False
+    draw_commitments(books, cycle.place, identifier, row, 0)
     rank, entry = rank_of(identifier, row), Entry(tuple(legs))
     cycle.put_entry(rank, entry)
     cycle.index(rank, entry, True)
@@ -185,6 +202,7 @@ def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
         return False
     mark = books.mark()
     try:
+        draw_commitments(books, place, identifier, row, 0)
         _deliver(books, place, trade, market.money)
         if not cycle.add(cash):
             raise Refused(Reason.OVERFLOW)

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.markets import MarketRow, member_of
 from p2pledger.ledger.market.dealings.agreement import close, with_participant
+from p2pledger.ledger.market.dealings.credit import pass_credit
 from p2pledger.ledger.market.dealings.instructions import (
     AffirmationRow,
     InstructionRow,
@@ -102,6 +103,9 @@ def novate(books: Books, market: MarketRow, trade: Trade) -> dict[bytes, Trade]:
         side = with_participant(books, identifier, side, central, affirmed=True)
         side = with_due(books, identifier, side, DueKind.SETTLE, row.due_ms)
         put_instruction(books, identifier, side)
+        own = [at for at, leg in enumerate(trade.legs) if account in (leg.giver, leg.taker)]
+        given = {at: number for number, at in enumerate(own) if legs[number].giver == account}
+        pass_credit(books, trade.identifier, row, identifier, given)
         sides[account] = Trade(identifier, side, legs)
     close(books, trade.identifier, row, Processing.CANCELLED, IsoReason.CANS, NOVATED)
     return sides

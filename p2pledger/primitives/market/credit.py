@@ -1,0 +1,108 @@
+"""Credit before the trade: limits that trades use, and units that are set aside for a venue.
+
+Rules: ``ledger/market/dealings/credit_rules.py``; the manual: docs/credit.md.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.primitives.field_types import Account, Amount, AssetName
+from p2pledger.primitives.forms import Operation, within
+
+__all__ = ["CREDIT_OPERATIONS", "CommitUnits", "EndLimit", "LimitKind", "ReleaseUnits", "ReserveUnits", "SetLimit"]
+
+
+class LimitKind(IntEnum):
+    """What a limit counts. The numbers stand in operations and in keys, and never change their meaning."""
+
+    CREDIT = 0
+    """A broker's credit line: what the account owes in all open trades, less what is set aside for them."""
+    VENUE = 1
+    """What the account owes in the open trades of one venue."""
+    COUNTERPARTY = 2
+    """What the account owes to the grantor in open trades."""
+    TRUST = 3
+    """What the account itself holds of an issuer's asset, with what its open trades will bring."""
+
+    @property
+    def title(self) -> str:
+        """Its name for people."""
+        return "credit line" if self is LimitKind.CREDIT else f"{self.name.lower()} limit"
+
+
+@dataclass(frozen=True, slots=True)
+class SetLimit(Operation):
+    """Sets or changes a credit line, a venue limit, a counterparty limit or a trust limit."""
+
+    code: ClassVar[int] = 116
+    rules_version: ClassVar[int] = 4
+    grantor: Account
+    """The broker, venue or counterparty; for a trust limit the account itself."""
+    account: Account
+    kind: LimitKind
+    asset: AssetName
+    limit: Amount
+    """0 stops new trades."""
+
+
+@dataclass(frozen=True, slots=True)
+class EndLimit(Operation):
+    """Ends a limit: new trades no longer count against it."""
+
+    code: ClassVar[int] = 117
+    rules_version: ClassVar[int] = 4
+    by: Account
+    """The grantor. A customer may also end a credit line that is not in use."""
+    account: Account
+    kind: LimitKind
+    asset: AssetName
+
+
+@dataclass(frozen=True, slots=True)
+class CommitUnits(Operation):
+    """Sets units aside for a venue until the day ends. The venue settles against them and cannot touch more."""
+
+    code: ClassVar[int] = 118
+    rules_version: ClassVar[int] = 4
+    account: Account
+    venue: Account
+    asset: AssetName
+    amount: Amount
+    calendar: Annotated[str, within(0, 16)] = ""
+    """Whose midnight ends the day; empty: UTC."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReserveUnits(Operation):
+    """Reserves units of an account for a venue's next trades. The holder cannot take them back before the day ends."""
+
+    code: ClassVar[int] = 119
+    rules_version: ClassVar[int] = 4
+    venue: Account
+    account: Account
+    asset: AssetName
+    amount: Amount
+    calendar: Annotated[str, within(0, 16)] = ""
+    """Whose midnight ends the day; empty: UTC."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseUnits(Operation):
+    """Takes back committed units that are unused, or gives up a venue's reservation."""
+
+    code: ClassVar[int] = 120
+    rules_version: ClassVar[int] = 4
+    by: Account
+    """The account or the venue."""
+    account: Account
+    venue: Account
+    asset: AssetName
+    amount: Amount = 0
+    """0: all that can be released."""
+
+
+CREDIT_OPERATIONS: Final = (SetLimit, EndLimit, CommitUnits, ReserveUnits, ReleaseUnits)
+"""Codes 116 to 120."""

@@ -1,0 +1,13 @@
+"""The workload *credit* with pre-trade checks beside it, in small."""
+
+from p2pledger.bench.pretrade import Checker
+from p2pledger.bench.settling import Plan, run_plan
+from tests.bench.silent import Silent
+
+
+async def test_checks_are_answered_while_trades_use_and_free_their_limits() -> None:
+    plan = Plan("credit", "fixed:50", seconds=1, warmup_s=0, limit_s=60, validators=1, gateways=1)
+    checker = Checker(plan, checks_per_s=2_048)
+    run = await run_plan(plan, Silent(), checker.run)
+    assert (run.faults, run.committed) == ((), 50)
+    assert (len(checker.latencies_s), checker.wrong_calls) == (8, 0)
