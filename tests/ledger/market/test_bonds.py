@@ -10,10 +10,10 @@ import pytest
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.dates import DAY_MS, day_text
-from p2pledger.primitives.market.actions import ActionKind, ServiceBond
+from p2pledger.primitives.market.actions import ActionKind, ServiceBond, WithdrawAction
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.statements import Actions, Tasks
-from p2pledger.primitives.transactions import Issue, Transfer
+from p2pledger.primitives.transactions import Issue, Lock, Transfer
 from tests.ledger.market.market_world import BOND, CASH, World, account
 from tests.ledger.market.test_contracts import loan
 from tests.ledger.market.test_servicing import ISSUER, announced, fund, gains, market, money_of, told
@@ -148,3 +148,33 @@ def test_new_terms_replace_what_was_announced_and_a_call_ends_them() -> None:
 )
 def test_what_does_not_fit_is_refused_by_name(made: ServiceBond, reason: str, rule: str | None) -> None:
     market().refuse(reason, made, "issuer", "csdc", rule=rule)
+
+
+def test_units_that_are_encumbered_earn_no_coupon_after_the_bond_was_called() -> None:
+    world = market()
+    world.do([bond(), Lock(account("alice"), BOND, 1_000, account("carol"))], "issuer", "csdc", "alice")
+    call = {"kind": ActionKind.REDEMPTION, "record_day": SEPTEMBER - 9, "payment_day": SEPTEMBER - 8}
+    fund(world, announced(world, per=10, amount=101, **call))
+    before = money_of(world)
+    live(world, SEPTEMBER + 1)
+    assert gains(world, before) == {"bob": 10_100}
+
+
+def test_new_terms_do_not_pay_a_coupon_twice() -> None:
+    world = market()
+    world.do(replace(bond(), record_days=10), "issuer", "csdc")
+    live(world, SEPTEMBER - 5)
+    world.refuse("bad_contract", bond(), "issuer", "csdc", rule="statusDate: the first record day has ended")
+    world.do(bond(statusDate="2026-09-03"), "issuer", "csdc")
+    live(world)
+    assert paid(world) == [300] * 10
+
+
+def test_a_bond_whose_call_is_withdrawn_is_redeemed_at_maturity() -> None:
+    world = market()
+    call = announced(world, kind=ActionKind.REDEMPTION, record_day=TODAY + 9, payment_day=TODAY + 10)
+    world.do(bond(maturityDate="2026-09-03"), "issuer", "csdc")
+    before = money_of(world)
+    world.do(WithdrawAction(call.id), "issuer", "csdc")
+    live(world)
+    assert gains(world, before) == {"alice": 10_150, "bob": 10_150}

@@ -11,12 +11,14 @@ from p2pledger.ledger.market.dealings.contracts import ContractStatus
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.dates import day_text
 from p2pledger.primitives.market.contracts import AgreeMargin, Eligible, PublishValue, SecureContract
+from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.rates import read_rate
 from p2pledger.primitives.transactions import Transfer
-from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, World, account, founded
+from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, World, account, founded, with_money
 from tests.ledger.market.test_bonds import live, tasks
 from tests.ledger.market.test_contracts import agreed, begun, changes, everything, loan, option, row_of
+from tests.ledger.market.test_redemption import called
 from tests.ledger.market.trading import TODAY
 
 BOB = account("bob")
@@ -125,3 +127,42 @@ def test_what_does_not_fit_is_refused_by_name(terms: dict[str, Any], rule: str) 
     made = replace(AgreeMargin(identifier, CASH, mark="MARK"), **terms)
     assert world.judged(made, "alice", "bob")[2] == rule
     world.refuse("unauthorised", made, "alice")
+
+
+def test_a_mark_of_zero_after_expiry_does_not_cancel_the_last_payment() -> None:
+    world, identifier = margined()
+    world.do([SecureContract(identifier, BOB, BOND, 1_000), Transfer(BOB, account("dave"), CASH, 50_000)], "bob")
+    before = everything(world)
+    publish(world, 10, "490", "ACME")
+    live(world, TODAY + 13)
+    assert row_of(world, identifier).status is ContractStatus.DEFAULTED
+    assert changes(world, before) == {("alice", "bond"): 220, ("bob", "bond"): -220}
+
+
+@pytest.mark.parametrize(("day", "name"), [(1, "MARK"), (10, "ACME")], ids=["call", "payment"])
+def test_nobody_defaults_for_lack_of_money_that_is_in_quarantine(day: int, name: str) -> None:
+    world, identifier = margined()
+    with_money(world).do(Quarantine(account("pboc"), CASH, True, bytes(32)), "pboc")
+    publish(world, day, "900", name)
+    live(world, TODAY + day + 3)
+    assert not row_of(world, identifier).ended_ms
+
+
+def test_a_pledged_bond_that_is_redeemed_is_worth_its_money_without_a_price() -> None:
+    world, identifier = margined(age=0)
+    world.do([SecureContract(identifier, BOB, BOND, 1_000), Transfer(BOB, account("issuer"), CASH, 50_000)], "bob")
+    called(world)
+    for day in (1, 2, 3):
+        publish(world, day, "95")
+    live(world, TODAY + 4)
+    assert row_of(world, identifier).status is ContractStatus.DEFAULTED
+    assert (world.free("alice", CASH), world.free("bob", CASH)) == (50_000 + 10_000 + 9_500, 500)
+
+
+@pytest.mark.parametrize(("role", "sides"), [("RPA", ("alice", "bob")), ("RPL", ("bob", "alice"))])
+def test_interest_since_the_last_payment_is_covered_too(role: str, sides: tuple[str, str]) -> None:
+    world = founded(rules_version=4)
+    terms = loan(contractRole=role, nominalInterestRate="0.36", dayCountConvention="A360")
+    world.do(AgreeMargin(begun(world, agreed(*sides, **terms)), CASH), "alice", "bob")
+    live(world, TODAY + 10)
+    assert pledged(world) == (0, 10_090)

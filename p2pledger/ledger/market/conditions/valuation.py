@@ -14,7 +14,10 @@ from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.observed import Observed
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
 from p2pledger.ledger.rule import require_asset
+from p2pledger.ledger.tables import AssetFlag
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.rates import BILLION, NO_RATE
 
@@ -39,9 +42,21 @@ class Valuation:
         """Smallest units of the money for a smallest unit of the asset, less a haircut (an encoded rate)."""
         if asset == self.money:
             return Fraction(1)
+        if (redeemed_at := self._redeemed_at(asset)) is not None:
+            return redeemed_at * (BILLION + NO_RATE - haircut) / BILLION
         published = max(0, self.told.value(asset_text(asset), self.day * DAY, "collateral"))
         above, below = (10 ** require_asset(self.books, each).decimals for each in (self.money, asset))
         return Fraction(published * above * (BILLION + NO_RATE - haircut), ONE * below * BILLION)
+
+    def _redeemed_at(self, asset: bytes) -> Fraction | None:
+        """Nobody quotes a bond that is being redeemed. A unit of it is worth the money that waits for it."""
+        if require_asset(self.books, asset).flags & AssetFlag.MATURED:
+            for identifier in open_actions_of(self.books, asset):
+                row = require_action(self.books, identifier)
+                is_redeemed = row.terms.kind is ActionKind.REDEMPTION and row.status is ActionStatus.PAYING
+                if is_redeemed and row.terms.money == self.money:
+                    return Fraction(row.terms.amount, row.terms.per)
+        return None
 
     def worth(self, asset: bytes, units: int, haircut: int = NO_RATE) -> int:
         return int(units * self.price(asset, haircut)) if units else 0

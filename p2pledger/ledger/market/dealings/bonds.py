@@ -105,10 +105,7 @@ class ServiceBondRule:
         servicing.require_redeemable(books, asset)
         with judging_terms():
             state = _require_sound(books, operation, place).beginning().encode()
-        for identifier in open_actions_of(books, asset):
-            action = require_action(books, identifier)
-            if action.is_drawn and action.status is ActionStatus.ANNOUNCED:
-                servicing.withdraw(books, place, identifier, action, operation.code)
+        servicing.withdraw_drawn(books, place, asset, operation.code)
         before = books.row(BondRow, BondRow.key(asset)) or BondRow(operation, state)
         _wake(books, replace(before, terms=operation, state=state, untold=""), place.time_ms)
 
@@ -129,9 +126,18 @@ def _require_sound(books: Books, operation: ServiceBond, place: BlockContext) ->
     if require_asset(books, asset_id(terms.currency)).kind is not AssetKind.MONEY:
         raise Refused(Reason.WRONG_MONEY)
     calendar = calendar_of(books, terms)
-    if _record_day(calendar, operation, first // DAY) < calendar.day_of(place.time_ms):
+    # Under earlier terms the same payment may have had an earlier record day.
+    is_recorded = any(
+        each.is_drawn and each.status is not ActionStatus.ANNOUNCED and each.terms.payment_day >= first // DAY
+        for each in _open_actions(books, operation.asset)
+    )
+    if is_recorded or _record_day(calendar, operation, first // DAY) < calendar.day_of(place.time_ms):
         raise Refused(Reason.BAD_CONTRACT, "statusDate: the first record day has ended")
     return contract
+
+
+def _open_actions(books: Books, asset: bytes) -> list[ActionRow]:
+    return [require_action(books, identifier) for identifier in open_actions_of(books, asset)]
 
 
 def _record_day(calendar: CalendarRow, terms: ServiceBond, day: int) -> int:
@@ -188,6 +194,11 @@ def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) 
         from_ms = calendar.time_ms(_record_day(calendar, row.terms, state.time // DAY) + 1, 0)
     else:
         from_ms = 0
+    if ahead[0].type == "MD" and any(
+        each.terms.kind is ActionKind.REDEMPTION for each in _open_actions(books, row.terms.asset)
+    ):
+        # The bond is called. It waits, since the call can still be withdrawn.
+        from_ms = max(from_ms, calendar.next_settlement_ms(0, place.time_ms + 1))
     if from_ms <= place.time_ms and (done := contract.next(state)):
         event, state = done
         row = replace(row, state=state.encode())
@@ -216,8 +227,7 @@ def _announce(books: Books, place: BlockContext, row: BondRow, calendar: Calenda
         calendar.name,
         terms.rounding if kind is ActionKind.INTEREST else Rounding.DOWN,
     )
-    is_called = kind is ActionKind.REDEMPTION and servicing.has_other_redemption(books, action)
-    if not is_called and books.row(ActionRow, ActionRow.key(action.id)) is None:
+    if books.row(ActionRow, ActionRow.key(action.id)) is None:
         servicing.announce(books, replace(servicing.row_of(action, calendar), is_drawn=True))
 
 

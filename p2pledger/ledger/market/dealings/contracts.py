@@ -49,8 +49,8 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.forms import Formed
@@ -61,7 +61,6 @@ from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 
 __all__ = [
-    "SHORT",
     "ContractOf",
     "ContractRow",
     "ContractStatus",
@@ -73,13 +72,15 @@ __all__ = [
     "end",
     "execute_contract",
     "exposure_of",
+    "is_short",
     "pledges_of",
     "require_contract",
     "wake",
 ]
 
-SHORT: Final = frozenset({Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS})
+_SHORT: Final = frozenset({Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS})
 """What a payer has to answer for."""
+_BLOCKED: Final = int(AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.ORDERED)
 _YEAR_DAYS: Final = 365
 
 
@@ -187,6 +188,11 @@ def pledges_of(books: Books, identifier: bytes) -> Iterator[tuple[bytes, bytes, 
     for key, _ in books.rows(Pledged, Pledged.prefix(identifier)):
         account, asset = key[33:65], key[65:81]
         yield account, asset, amount_in(books, asset, account, Spot(Bucket.PLEDGED, identifier))
+
+
+def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:
+    """Whether a refusal is the giver's fault. Nobody is to blame for lacking an asset that is blocked for everybody."""
+    return refusal.reason in _SHORT and not require_asset(books, asset).flags & _BLOCKED
 
 
 def _put(books: Books, identifier: bytes, row: ContractRow) -> None:
@@ -353,7 +359,7 @@ def _pay(
                 cause = Cause.OWNER
                 move(books, place, Movement(each.asset, each.payer, FREE_SPOT, payee, FREE_SPOT, amount, cause, 0))
         except Refused as refusal:
-            if refusal.reason in SHORT:
+            if is_short(books, each.asset, refusal):
                 short.add(each.payer)
             else:
                 is_forbidden = True
@@ -374,6 +380,10 @@ def _hand_over(
 def _lent(books: Books, row: ContractRow, contract: Contract, moment: int) -> tuple[bytes, int]:
     """What is lent, with its interest, in the money in which it is paid."""
     state, terms = State.decode(row.state), contract.terms
+    lender = row.terms.by if contract.sign > 0 else row.terms.other
+    is_paid_out = state.notional and all(each.payer != lender for each in row.owed)
+    if is_paid_out and contract.tick(moment) > state.tick:
+        contract.family.accrue(contract, state, contract.tick(moment))
     lent, paid_in = max(0, state.notional + state.accrued), terms.settlementCurrency or terms.currency
     if paid_in != terms.currency:
         rate = contract.observed.value(f"{terms.currency}/{paid_in}", moment, "settlementCurrency")
@@ -413,12 +423,14 @@ def exposure_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: C
     """What a contract is worth to its side ``by``, in smallest units of the margin's money.
 
     A mark includes payments that are late. Without one it is what is lent, with them: so a loan that was never paid out
-    is worth nothing.
+    is worth nothing. When only a last payment in that money is left, the contract is worth it, whatever the mark says.
     """
+    late = sum(each.amount if each.payer == row.terms.other else -each.amount for each in row.owed)
+    if [each.asset for each in row.owed] == [margin.money] and contract.due_after(State.decode(row.state)) is None:
+        return late
     if margin.mark:
         value = contract.observed.value(margin.mark, day * DAY, "mark")
         return abs(value) // unit_of(books, margin.money) * (1 if value > 0 else -1)
-    late = sum(each.amount if each.payer == row.terms.other else -each.amount for each in row.owed)
     return contract.sign * _lent(books, row, contract, day * DAY)[1] + late
 
 

@@ -34,13 +34,13 @@ from p2pledger.ledger.market.dealings.contract_terms import (
     running,
 )
 from p2pledger.ledger.market.dealings.contracts import (
-    SHORT,
     ContractRow,
     MarginRow,
     Owed,
     Pledged,
     close_out,
     exposure_of,
+    is_short,
     pledges_of,
     require_contract,
 )
@@ -170,7 +170,7 @@ def _is_short(books: Books, place: BlockContext, terms: AgreeMargin, side: bytes
     try:
         move(books, place, Movement(terms.money, side, FREE_SPOT, side, spot, amount, Cause.OWNER, 0))
     except Refused as refusal:
-        return refusal.reason in SHORT
+        return is_short(books, terms.money, refusal)
     books.put(Pledged, Pledged.key(terms.contract, side, terms.money), Pledged())
     return False
 

@@ -74,7 +74,6 @@ from p2pledger.primitives.reasons import Reason
 __all__ = [
     "RULES",
     "announce",
-    "has_other_redemption",
     "has_room",
     "issuer_and_keeper",
     "pay_holders",
@@ -82,7 +81,7 @@ __all__ = [
     "require_issuer",
     "require_redeemable",
     "row_of",
-    "withdraw",
+    "withdraw_drawn",
 ]
 
 _PIECE: Final = 128
@@ -117,7 +116,7 @@ def require_redeemable(books: Books, asset: bytes) -> None:
         raise Refused(Reason.BAD_ACTION, rule="it has matured")
 
 
-def has_other_redemption(books: Books, terms: AnnounceAction) -> bool:
+def _has_other_redemption(books: Books, terms: AnnounceAction) -> bool:
     others = (require_action(books, each) for each in open_actions_of(books, terms.asset) if each != terms.id)
     return any(other.terms.kind is ActionKind.REDEMPTION for other in others)
 
@@ -144,10 +143,18 @@ def announce(books: Books, row: ActionRow) -> None:
     schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
 
 
-def withdraw(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, operation: int) -> None:
+def _withdraw(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, operation: int) -> None:
     """Ends an action whose record day has not ended."""
     _forget_record_day(books, identifier, row)
     _end(books, place, identifier, row, ActionStatus.WITHDRAWN, operation)
+
+
+def withdraw_drawn(books: Books, place: BlockContext, asset: bytes, operation: int) -> None:
+    """Withdraws what a bond's terms have announced, unless its record day has ended."""
+    for identifier in open_actions_of(books, asset):
+        row = require_action(books, identifier)
+        if row.is_drawn and row.status is ActionStatus.ANNOUNCED:
+            _withdraw(books, place, identifier, row, operation)
 
 
 class AnnounceActionRule:
@@ -227,7 +234,7 @@ def _require_redemption(books: Books, terms: AnnounceAction) -> None:
     require_redeemable(books, terms.asset)
     if terms.year_days or terms.rounding is not Rounding.DOWN:
         raise Refused(Reason.BAD_ACTION, rule="a redemption has no rate, and is rounded down")
-    if has_other_redemption(books, terms):
+    if _has_other_redemption(books, terms):
         raise Refused(Reason.BAD_ACTION, rule="another redemption is announced: withdraw it first")
 
 
@@ -258,7 +265,7 @@ class WithdrawActionRule:
         identifier, row = operation.action, require_action(books, operation.action)
         permissions.require(books, place, row.terms.by, operation.code, asset=row.terms.asset)
         _require_announced(row)
-        withdraw(books, place, identifier, row, operation.code)
+        _withdraw(books, place, identifier, row, operation.code)
 
 
 class FundActionRule:
@@ -334,6 +341,8 @@ def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
         return _forget_holders(books, place, reference, row)
     if row.status is ActionStatus.RECORDED and _may_begin(books, place, reference, row):
         row = replace(require_action(books, reference), status=ActionStatus.PAYING)
+        if row.terms.kind is ActionKind.REDEMPTION:  # Encumbered units outlive a call, but earn nothing after it.
+            withdraw_drawn(books, place, row.terms.asset, 0)
     if row.status is not ActionStatus.PAYING:
         return 1
     if row.terms.kind is ActionKind.REDEMPTION:

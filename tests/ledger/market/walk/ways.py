@@ -280,6 +280,9 @@ class _Walked:
         if row.is_drawn:
             self.found.set_aside(row.terms.money, row.terms.by, PAID_IN, max(0, now.due - row.paid_in), identifier)
         if row.terms.kind is actions.ActionKind.REDEMPTION:
+            for _, coupon in self.before.rows(ActionRow):
+                if coupon.is_drawn and coupon.terms.asset == row.terms.asset and coupon != row:
+                    self.found.leave(coupon.terms.money, coupon.terms.by, PAID_IN, coupon.paid_in, coupon.terms.id)
             for account in set(holders):
                 self.found.leave(row.terms.asset, account, FREE, self.before.holding(row.terms.asset, account).free)
             # Units that came by a settlement of the same block are paid to who got them.

@@ -10,10 +10,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.dealings.contracts import SHORT
+from p2pledger.ledger.market.dealings.contracts import is_short
 from p2pledger.ledger.market.dealings.repo.rows import (
     Delay,
     RepoRow,
@@ -24,16 +23,11 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import (
     BlockContext,
     Refused,
-    require_asset,
 )
-from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["Delivery"]
-
-_BLOCKED: Final = int(AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.ORDERED)
-"""Nobody can get or give such an asset, so nobody defaults for lack of it."""
 
 
 @dataclass(slots=True)
@@ -102,8 +96,6 @@ class Delivery:
 
 
 def _at_fault(books: Books, movement: Movement, refusal: Refused) -> bytes | None:
-    if require_asset(books, movement.asset).flags & _BLOCKED:
-        return None
     if refusal.reason is Reason.INELIGIBLE:
         return movement.target
-    return movement.source if refusal.reason in SHORT else None
+    return movement.source if is_short(books, movement.asset, refusal) else None
