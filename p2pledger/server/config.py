@@ -6,7 +6,7 @@ config.json     name, where to listen, where the peers are
 never_voted     present until the first start: this key has never voted anywhere
 network.toml    what lies between the nodes, if config.json names it
 rules.json      the next rules version and who has approved it, if there is one
-votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv      made by the node
+votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      made by the node
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ how it ended. ``_opened`` has the start and the end of all but the sockets, and 
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -24,6 +24,7 @@ from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.records import Record
 from p2pledger.primitives.rules import ActivateRules
 from p2pledger.server.addresses import Addresses
 from p2pledger.server.archive import StoreArchive, recovery_of
@@ -45,6 +46,7 @@ from p2pledger.server.rules_file import watch_rules_file
 from p2pledger.server.running import MakePeer, PeerFace, RunningServer, Stats
 from p2pledger.server.shaper import Shaper
 from p2pledger.server.snapshots import SnapshotWriter, with_snapshot
+from p2pledger.server.timings import TimingsWriter
 from p2pledger.server.tracing import TRACE_FILE, Tracer, clock_us
 from p2pledger.storage.files import remove_durably
 from p2pledger.storage.snapshots import Snapshots
@@ -161,6 +163,12 @@ class _Node:
         def dial(effect: Dial) -> None:
             sessions.dial(effect.host, effect.port)
 
+        timings = TimingsWriter(self.config.directory, self.clock.now_ms)
+
+        def hold_and_time(records: Sequence[Record]) -> None:
+            self.archive.hold(records)
+            timings.note(records)
+
         driver = Driver(
             peer,
             clock=self.clock,
@@ -168,7 +176,7 @@ class _Node:
             send=send,
             disconnect=disconnect,
             log=journal.write,
-            handed_over=self.archive.hold,
+            handed_over=hold_and_time if self.config.index else self.archive.hold,
             stored=self.archive.release,
             saw=saw,
             mark=(lambda mark, event: None) if tracer is None else tracer.note,

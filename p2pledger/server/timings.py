@@ -1,0 +1,98 @@
+"""When this node accepted each block, saw a quorum for it and knew it final, by its own clock (docs/explorer.md).
+
+A node with an index notes these times for the explorer. They are observations and no part of the ledger, so nothing
+waits for them and a disk that refuses them stops nothing. The file is a ring with one slot for each height: it never
+grows beyond 16 MiB. A slot names its block, so the slot of an overwritten height or of another chain is not believed.
+
+It costs a node one small write for each final block, and nothing for a transaction.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+from collections.abc import Callable, Hashable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, TypeVar
+
+from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.records import BatchRecord, BlockRecord, CertificateRecord, FinalRecord, Record
+from p2pledger.primitives.votes import VoteKind
+
+__all__ = ["TIMINGS_FILE", "Timing", "TimingsWriter", "read_timing"]
+
+TIMINGS_FILE: Final = "timings.bin"
+_FORMAT: Final = 1
+_BATCHES: Final = 12
+"""The first batches of a block whose times are kept."""
+_SLOT: Final = struct.Struct(f">B7s{3 + _BATCHES}Q")
+_SLOTS: Final = 131_072
+_MOST_OPEN: Final = 4_096
+"""Times that wait for their block to be final. The oldest go first; their steps are then not shown."""
+_V = TypeVar("_V")
+
+
+@dataclass(frozen=True, slots=True)
+class Timing:
+    """Milliseconds since 1970; 0 for a step that this node did not see. ``batches_ms``: when it held each batch."""
+
+    accepted_ms: int = 0
+    notarised_ms: int = 0
+    final_ms: int = 0
+    batches_ms: tuple[int, ...] = ()
+
+
+class TimingsWriter:
+    """Reads the times off the records that a node hands to its disk."""
+
+    def __init__(self, directory: Path, now_ms: Callable[[], int]) -> None:
+        self._path, self._now_ms = directory / TIMINGS_FILE, now_ms
+        self._times: dict[Hashable, int] = {}
+        self._blocks: dict[Hashable, bytes] = {}
+
+    def note(self, records: Sequence[Record]) -> None:
+        now_ms = self._now_ms()
+        for record in records:
+            match record:
+                case BatchRecord():
+                    _keep(self._times, (BatchRecord, record.digest), now_ms)
+                case BlockRecord():
+                    _keep(self._times, (BlockRecord, record.id), now_ms)
+                    _keep(self._blocks, record.id, record.data)
+                case CertificateRecord() if record.kind == VoteKind.NOTARISE:
+                    _keep(self._times, (CertificateRecord, record.block), now_ms)
+                case FinalRecord():
+                    self._write(record, now_ms)
+
+    def _write(self, final: FinalRecord, now_ms: int) -> None:
+        steps = [self._times.pop((kind, final.block), 0) for kind in (BlockRecord, CertificateRecord)]
+        data = self._blocks.pop(final.block, None)
+        held = [self._times.pop((BatchRecord, digest), 0) for digest in (Block.decode(data).digests if data else ())]
+        slot = _SLOT.pack(_FORMAT, final.block, *steps, now_ms, *(held + [0] * _BATCHES)[:_BATCHES])
+        with suppress(OSError):
+            file = os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600)
+            try:
+                os.pwrite(file, slot, final.height % _SLOTS * _SLOT.size)
+            finally:
+                os.close(file)
+
+
+def _keep(kept: dict[Hashable, _V], key: Hashable, value: _V) -> None:
+    kept.setdefault(key, value)
+    if len(kept) > _MOST_OPEN:
+        del kept[next(iter(kept))]
+
+
+def read_timing(directory: Path, height: int, block: bytes) -> Timing:
+    """The times of a final block at the node of this directory; all 0 where none are kept."""
+    try:
+        with (directory / TIMINGS_FILE).open("rb", buffering=0) as file:
+            slot = _SLOT.unpack(os.pread(file.fileno(), _SLOT.size, height % _SLOTS * _SLOT.size))
+    except (OSError, struct.error):
+        return Timing()
+    version, named, accepted_ms, notarised_ms, final_ms, *batches_ms = slot
+    if version != _FORMAT or not block.startswith(named):
+        return Timing()
+    return Timing(accepted_ms, notarised_ms, final_ms, tuple(batches_ms))
