@@ -163,7 +163,7 @@ $(INSTALL_STAMP): $(HOME_STAMP) pyproject.toml setup.py $(CORE_SOURCES)
 	fi
 	@echo "make: installing p2pledger, building the core"
 	@$(PIP) 'setuptools>=77' 'Cython>=3.1'
-	@$(PIP) --no-build-isolation --editable .
+	@$(PIP) --no-build-isolation --editable '.[api]'
 	@ls p2pledger/_core.*.so >/dev/null 2>&1 || echo "make: the core was not compiled; p2pledger runs its reference core, in plain Python" >&2
 	@touch $@
 

@@ -62,9 +62,16 @@ def up(
         bool | None,
         typer.Option(
             "--index/--no-index",
-            help="Keep the past by account, for p2pledger follow. If not given, the directory decides.",
+            help="Keep the past. A new cluster with an explorer does; an old one stays as it was.",
         ),
     ] = None,
+    explorer: Annotated[
+        bool | None,
+        typer.Option("--explorer/--no-explorer", help="Serve the explorer on this machine; on where it is installed."),
+    ] = None,
+    explorer_port: Annotated[
+        int, typer.Option("--explorer-port", min=0, max=65_535, help="The port of the explorer; 0 takes a free one.")
+    ] = 0,
 ) -> None:
     """Start a cluster, or go on with the one in the directory. Ctrl-C ends it in good order.
 
@@ -81,12 +88,23 @@ def up(
               p2pledger cluster up --scenario joint_bond_ledger
     """
     from p2pledger.cluster.development import chosen
+    from p2pledger.cluster.directory import is_cluster
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.web.beside import is_installed, require_installed
 
     chosen(profile, engine)
     if degree == 1:
         raise InvalidInput("a network in which each node has one session falls apart", hint="2 or more", code="usage")
-    plan = _Plan(validators, seed, profile, engine, network, degree, trace, rules, scenario, index)
+    is_asked_for = explorer or (explorer is None and explorer_port > 0)
+    if is_asked_for:
+        require_installed()
+        if index is False:
+            raise InvalidInput("the explorer reads the index", hint="Leave out --no-index", code="usage")
+    has_explorer = explorer is not False and is_installed()
+    if index is None and has_explorer and (is_asked_for or not is_cluster(directory)):
+        index = True
+    port = explorer_port if has_explorer else None
+    plan = _Plan(validators, seed, profile, engine, network, degree, trace, rules, scenario, index, port)
     market = plan.market  # what is wrong with it is told before anything is made
     if detach:
         _detach(directory, plan, as_json)
@@ -108,6 +126,8 @@ class _Plan:
     rules: int | None
     scenario: str
     index: bool | None
+    explorer_port: int | None
+    """None: no explorer."""
 
     @property
     def market(self) -> dict[str, Any]:
@@ -132,6 +152,7 @@ def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: 
     from p2pledger.cluster.local import Cluster
     from p2pledger.cluster.supervisor import supervise
     from p2pledger.primitives.errors import P2PLedgerError
+    from p2pledger.web.beside import explorer_beside
 
     def report(values: dict[str, Any]) -> None:
         """To the terminal that asked for a detached cluster; it may be gone."""
@@ -156,7 +177,8 @@ def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: 
             index=plan.index,
             **market,
         )
-        async with cluster_to_be as cluster, trio.open_nursery() as nursery:
+        explorer = explorer_beside(directory, port=plan.explorer_port or 0, is_wanted=plan.explorer_port is not None)
+        async with cluster_to_be as cluster, explorer, trio.open_nursery() as nursery:
             if cluster.consortium.seed is not None:
                 _warn_of_dev_keys(cluster.consortium.seed)
             ended = ""
@@ -212,6 +234,7 @@ def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
             arguments += [f"--{option}", str(value)]
     arguments += ["--trace"] if plan.trace else []
     arguments += [] if plan.index is None else ["--index" if plan.index else "--no-index"]
+    arguments += ["--no-explorer"] if plan.explorer_port is None else ["--explorer-port", str(plan.explorer_port)]
     log = directory / "supervisor.log"
     with log.open("ab") as output:
         process = subprocess.Popen(
@@ -254,6 +277,7 @@ def _warn_of_dev_keys(seed: int) -> None:
 def _show(state: ClusterState, directory: Path, as_json: bool, heights: dict[str, tuple[int, int]]) -> None:
     from p2pledger.cluster.consortium import load_genesis
     from p2pledger.cluster.directory import usage_of
+    from p2pledger.web.beside import address_in
 
     rows: list[dict[str, Any]] = []
     for node in state.nodes:
@@ -278,6 +302,7 @@ def _show(state: ClusterState, directory: Path, as_json: bool, heights: dict[str
             }
         )
     running = state.supervisor.is_alive
+    explorer = address_in(directory) if running else ""
     genesis = load_genesis(directory)
     _warn(state, genesis)
     for row in rows if not running else ():
@@ -297,6 +322,7 @@ def _show(state: ClusterState, directory: Path, as_json: bool, heights: dict[str
                 "faults": list(state.faults) if running else [],
                 "nodes": rows,
                 "clocks_ahead_ms": state.ahead_ms if running else 0,
+                "explorer": explorer or None,
             },
         )
         return
@@ -305,6 +331,8 @@ def _show(state: ClusterState, directory: Path, as_json: bool, heights: dict[str
     print(table(titles, cells, right=titles[3:]))
     who = f"run by process {state.supervisor.pid}" if running else "nobody runs it"
     say(f"network {state.network}, {genesis.profile}, engine {genesis.engine}, in {directory}, {who}")
+    if explorer:
+        say(f"explorer: {explorer}")
     for fault in state.faults if running else ():
         say(f"fault in force: {fault}")
     if running and state.ahead_ms:

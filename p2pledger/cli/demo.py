@@ -47,6 +47,12 @@ def demo(
         str, typer.Option("--scenario", metavar="NAME", help="Play a scenario file instead: its name, or its path.")
     ] = "",
     as_json: JsonOption = False,
+    explorer: Annotated[
+        bool | None,
+        typer.Option(
+            "--explorer/--no-explorer", help="Serve the explorer meanwhile; on where installed, off with --json."
+        ),
+    ] = None,
 ) -> None:
     """Run the joint bond ledger: trades settle by delivery versus payment, and all books are compared at the end.
 
@@ -61,11 +67,16 @@ def demo(
               p2pledger demo --engine dpos --kill
     """
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.web.beside import is_installed, require_installed
 
+    if explorer:
+        require_installed()
+    elif explorer is None:
+        explorer = is_installed() and not as_json
     if scenario:
         if kill or partition or trades or limit or engine or profile:
             raise InvalidInput("a scenario says itself what runs: only --directory and --json go with it", code="usage")
-        _play(scenario, directory, as_json=as_json)
+        _play(scenario, directory, as_json=as_json, explorer=explorer)
         return
 
     import json
@@ -77,7 +88,7 @@ def demo(
 
     rate_per_s = rate or (200.0 if trades is None else 500.0)
     settings = Settings(
-        validators, seconds, rate_per_s, trades, limit, seed, kill, directory, engine, profile, partition
+        validators, seconds, rate_per_s, trades, limit, seed, kill, directory, engine, profile, partition, explorer
     )
     view = view_for()
 
@@ -128,7 +139,7 @@ def _run(work: Callable[[], Awaitable[_T]]) -> _T:
     return reports[0]
 
 
-def _play(name: str, directory: Path | None, *, as_json: bool) -> None:
+def _play(name: str, directory: Path | None, *, as_json: bool, explorer: bool) -> None:
     """Plays a scenario, and sets what custody transfer at T+1 takes beside what it measured."""
     import json
     import sys
@@ -140,7 +151,7 @@ def _play(name: str, directory: Path | None, *, as_json: bool) -> None:
 
     scenario = read_scenario(find_scenario(name), operation_fields())
     view = PlainView(sys.stderr if as_json else sys.stdout)
-    report = _run(lambda: play(scenario, view, directory=directory))
+    report = _run(lambda: play(scenario, view, directory=directory, explorer=explorer))
     before_s = _world_before_s() if report.measured_ms else 0.0
     for what, took_ms in report.measured_ms.items():
         view.say(f"{what.replace('_', ' ')}: final after {took_ms:.0f} ms")

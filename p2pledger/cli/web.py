@@ -20,9 +20,7 @@ app = typer.Typer(invoke_without_command=True)
 @command
 def web(
     context: typer.Context,
-    host: Annotated[
-        str, typer.Option("--host", help="The address to listen on; others than this machine ask there.")
-    ] = ("127.0.0.1"),
+    host: Annotated[str, typer.Option("--host", help="The address to listen on.")] = "127.0.0.1",
     port: Annotated[int, typer.Option("--port", min=0, max=65_535, help="0 takes a free one.")] = 8_080,
     names: Annotated[
         list[str] | None, typer.Option("--name", help="A name by which browsers reach it; may be repeated.")
@@ -31,6 +29,13 @@ def web(
     proxies: Annotated[
         list[str] | None,
         typer.Option("--proxy", metavar="ADDRESS", help="A proxy whose X-Forwarded-Prefix counts; may be repeated."),
+    ] = None,
+    members_only: Annotated[
+        bool | None,
+        typer.Option(
+            "--members-only/--anybody",
+            help="Whether a reader needs a member's token. He does with --host, --name, --prefix or --proxy.",
+        ),
     ] = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -42,7 +47,9 @@ def web(
     """
     if context.invoked_subcommand:
         return
-    _require_extra()
+    from p2pledger.web.beside import folder_of, listening_on, require_installed
+
+    require_installed()
     import os
     import signal
     import threading
@@ -50,10 +57,11 @@ def web(
     import trio
 
     from p2pledger.web.guard import Reach
-    from p2pledger.web.serving import serve
-    from p2pledger.web.shelf import folder_of
+    from p2pledger.web.serving import give_way, serve
 
-    reach = Reach.of(names or (), prefix, proxies or ())
+    if members_only is None:
+        members_only = bool(names or prefix or proxies) or host not in ("127.0.0.1", "::1", "localhost")
+    reach = Reach.of(names or (), prefix, proxies or (), members_only=members_only)
     folder = folder_of(directory, node)
 
     async def ended() -> None:
@@ -67,7 +75,11 @@ def web(
         threading.Event().wait(_LEAVE_WITHIN_S)
         os._exit(0)
 
-    trio.run(serve, folder, host, port, lambda address: say(f"Listening on {address}. Ctrl-C ends it."), ended, reach)
+    def listening(address: str) -> None:
+        say(f"Listening on {address}/{', for members with a token' if members_only else ''}. Ctrl-C ends it.")
+
+    give_way()
+    trio.run(serve, folder, listening_on(host, port), listening, ended, reach)
 
 
 @app.command()
@@ -79,7 +91,7 @@ def token(
     node: NodeOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Write a token for the HTTP interface of a node. It lets others read as this member, and do nothing.
+    """Write a token for the HTTP interface of a node. It reads as this member, and signs nothing.
 
     \b
     Example: p2pledger web token --as broker-1
@@ -88,7 +100,7 @@ def token(
 
     from p2pledger.cluster.consortium import Consortium
     from p2pledger.primitives.names import account_named
-    from p2pledger.web.shelf import folder_of
+    from p2pledger.web.beside import folder_of
     from p2pledger.web.tokens import Token
 
     consortium = Consortium.load(directory)
@@ -103,13 +115,3 @@ def token(
     else:
         print(text)
         say(f"It reads as {who} at {asked} for {minutes} minutes: curl -H 'Authorization: Bearer TOKEN' ...")
-
-
-def _require_extra() -> None:
-    from importlib.util import find_spec
-
-    from p2pledger.primitives.errors import InvalidInput
-
-    if find_spec("starlette") is None or find_spec("hypercorn") is None:
-        hint = "Install them with: pip install 'p2pledger[api]'"
-        raise InvalidInput("starlette and hypercorn are not installed", hint=hint, code="missing_extra")

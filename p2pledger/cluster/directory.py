@@ -8,6 +8,7 @@
     snapshots/NAME/      what all nodes had stored when it was taken (cluster snapshot)
     restoring            present while a snapshot is put back
     control.sock         where the process that runs the cluster listens
+    explorer.address     where its explorer listens; explorer.log is the log of that
     lock                 held by that process; the kernel lets it go with its holder
 
 A process id alone proves nothing: it may belong to somebody else by now. A process is known here by its id *and* the

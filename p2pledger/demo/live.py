@@ -8,7 +8,10 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Protocol, TextIO
 
-__all__ = ["LiveView", "NodeView", "PlainView", "Snapshot", "View", "view_for"]
+__all__ = ["EXPLORER", "LiveView", "NodeView", "PlainView", "Snapshot", "View", "view_for"]
+
+EXPLORER = "explorer: "
+"""The line that begins so stays in sight."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +90,10 @@ class LiveView:
         self._live.start()
 
     def say(self, sentence: str) -> None:
-        self._said.append(sentence)
+        if sentence.startswith(EXPLORER):
+            self._live.console.print(sentence, markup=False)
+        else:
+            self._said.append(sentence)
         self._draw()
 
     def show(self, snapshot: Snapshot) -> None:

@@ -27,6 +27,7 @@ from p2pledger.cluster.keyfiles import development_keypair
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.cluster.remote import decimals_of
+from p2pledger.demo.explorer import explored
 from p2pledger.demo.live import View
 from p2pledger.demo.recount import recount
 from p2pledger.demo.scenario import Act, Advance, Call, Clock, Look, Scenario, Step, expanded
@@ -140,19 +141,23 @@ def _may_be_absent(item: Field) -> bool:
     return isinstance(item, Text | ListOf | Blob) and item.least == 0
 
 
-async def play(scenario: Scenario, view: View, *, directory: Path | None = None) -> PlayReport:
+async def play(scenario: Scenario, view: View, *, directory: Path | None = None, explorer: bool = False) -> PlayReport:
     """Runs a scenario from a fresh genesis to its report."""
     began_s = time.monotonic()
     view.say(f"{scenario.title}: {len(scenario.steps)} steps, seed {scenario.seed}")
     view.say(f"starting {scenario.validators} validators")
-    async with Cluster(
-        scenario.validators,
-        seed=scenario.seed,
-        directory=directory,
-        brokers=scenario.brokers,
-        members=scenario.members,
-        opening=scenario.sample_assets,
-    ) as cluster:
+    async with (
+        Cluster(
+            scenario.validators,
+            seed=scenario.seed,
+            directory=directory,
+            brokers=scenario.brokers,
+            members=scenario.members,
+            opening=scenario.sample_assets,
+            index=explorer or None,
+        ) as cluster,
+        explored(cluster, view, is_wanted=explorer),
+    ):
         return await _Player(scenario, cluster, view).run(began_s)
 
 

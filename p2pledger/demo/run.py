@@ -29,6 +29,7 @@ from p2pledger.cluster.development import block_ms, chosen, development_paramete
 from p2pledger.cluster.directory import usage_of
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed, NodeStats
+from p2pledger.demo.explorer import explored
 from p2pledger.demo.live import NodeView, Snapshot, View
 from p2pledger.demo.notices import Notices
 from p2pledger.demo.partition import Partition, cut_and_heal
@@ -75,6 +76,7 @@ class Settings:
     engine: str = ""
     profile: str = ""
     partition: bool = False
+    explorer: bool = False
 
     @property
     def window_s(self) -> float:
@@ -144,16 +146,20 @@ async def run_demo(settings: Settings, view: View) -> Report:
     view.say(f"seed {settings.seed}, {core.description()}")
     source = source_of(settings, brokers)
     view.say(f"starting {settings.validators} validator{'' if settings.validators == 1 else 's'}")
-    async with Cluster(
-        settings.validators,
-        seed=settings.seed,
-        directory=settings.directory,
-        brokers=_BROKERS,
-        parameters=settings.parameters(),
-        profile=settings.profile,
-        engine=settings.engine,
-        opening=False,
-    ) as cluster:
+    async with (
+        Cluster(
+            settings.validators,
+            seed=settings.seed,
+            directory=settings.directory,
+            brokers=_BROKERS,
+            parameters=settings.parameters(),
+            profile=settings.profile,
+            engine=settings.engine,
+            opening=False,
+            index=settings.explorer or None,
+        ) as cluster,
+        explored(cluster, view, is_wanted=settings.explorer),
+    ):
         run = _Run(settings, source, cluster, view)
         return await run.live()
 

@@ -13,4 +13,6 @@ Only what needs the node itself goes there over a session: submission, simulatio
     guard.py        hosts, origins, prefixes and limits
     app.py          all of this as one application
     serving.py      the process
+    beside.py       the same process, started for a cluster or a demonstration
+    static/         the explorer (docs/explorer.md)
 """

@@ -8,25 +8,40 @@ from collections.abc import Awaitable, Callable, Mapping
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import urlencode
+from urllib.parse import quote, unquote, urlencode
 
 import trio
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import Response
-from starlette.routing import BaseRoute, Mount, Route
+from starlette.responses import JSONResponse, Response
+from starlette.routing import BaseRoute, Mount, Route, Router
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.shown import plain_of
-from p2pledger.web import chain, contracts, market, members, network, proofs, searching, submitting
+from p2pledger.web import (
+    chain,
+    contracts,
+    drafts,
+    instructions,
+    ladder,
+    market,
+    members,
+    network,
+    proofs,
+    reports,
+    searching,
+    statements,
+    submitting,
+    votes,
+)
 from p2pledger.web.desk import Desk
 from p2pledger.web.errands import Errand, File
 from p2pledger.web.guard import Guard, Reach
 from p2pledger.web.live import Live
-from p2pledger.web.look import ANSWER_S, Look, TooLong
+from p2pledger.web.look import ANSWER_S, Look, TooLong, refusals
 from p2pledger.web.openapi import described
 from p2pledger.web.problems import Problematic, response_to
 from p2pledger.web.records import json_of, moment
@@ -41,19 +56,24 @@ API: Final = "/api/v1"
 STATIC: Final = Path(__file__).parent / "static"
 RESOURCES: Final = (
     *network.RESOURCES,
+    *votes.RESOURCES,
     *chain.RESOURCES,
     *market.RESOURCES,
     *members.RESOURCES,
+    *ladder.RESOURCES,
+    *statements.RESOURCES,
+    *instructions.RESOURCES,
     *contracts.RESOURCES,
+    *reports.RESOURCES,
     *searching.RESOURCES,
     *submitting.RESOURCES,
+    *drafts.RESOURCES,
     *proofs.RESOURCES,
     *views(),
 )
 _PATIENCE_S: Final = 5.0
 """Beyond the time for an answer, for its turn."""
 _MOST_WAITING: Final = 64
-_FOR_EVER: Final = "private, max-age=86400, immutable"
 
 
 class Answers:
@@ -71,9 +91,12 @@ class Answers:
         def answer(look: Look) -> bytes:
             return _written(resource, resource.respond(look, **resource.values(look, given)), look, given, request)
 
-        body = await self._looking(answer, token, at)
+        register = given.get("asset", "").partition("@")[2].encode().ljust(4, b"\0")
+        # The status names the network and the node, which one has to know to make a token.
+        body = await self._looking(answer, token, at, register, is_for_all=resource.name == "status")
         tag = f'"{sha256(body).hexdigest()[:32]}"'
-        headers = {"ETag": tag, "Cache-Control": _FOR_EVER if at else "no-cache", "Vary": "Authorization"}
+        # Browsers ask each time: the past does not change, but the right to read it may.
+        headers = {"ETag": tag, "Cache-Control": "private, no-cache", "Vary": "Authorization"}
         if tag in request.headers.get("if-none-match", ""):
             return Response(None, 304, headers)
         return Response(body, 200, headers, "application/json")
@@ -94,12 +117,20 @@ class Answers:
         told = await looking(lambda look: _written(resource, answer, look, given, request))
         return Response(told, 200, headers, "application/json")
 
-    async def _looking(self, do: Callable[[Look], Any], token: Token | None, at: str = "") -> Any:
+    async def _looking(
+        self,
+        do: Callable[[Look], Any],
+        token: Token | None,
+        at: str = "",
+        register: bytes = b"",
+        *,
+        is_for_all: bool = False,
+    ) -> Any:
         """Does something with a look, in a thread, for as long as an answer may take."""
 
         def work() -> Any:
-            with self._shelf.past() as past:
-                return do(self._shelf.look(past, height_of(past, at), token))
+            with self._shelf.past() as past, refusals():
+                return do(self._shelf.look(past, height_of(past, at, register), token, is_for_all=is_for_all))
 
         if self._limiter.statistics().tasks_waiting >= _MOST_WAITING:
             raise Problematic("too many questions wait already", hint="Ask again in a second", code="busy")
@@ -109,14 +140,14 @@ class Answers:
 
 
 def _given(request: Request) -> dict[str, str]:
-    return {**request.query_params, **request.path_params}
+    return {**request.query_params, **{name: unquote(text) for name, text in request.path_params.items()}}
 
 
 def _written(resource: Resource, answer: Any, look: Look, given: Mapping[str, str], request: Request) -> bytes:
     """An answer as JSON, with its schema, and the state that it is about."""
     told = json_of(answer, look)
     if "next" in told:
-        told["next"] = _next(resource, answer, given, look, request.url.path)
+        told["next"] = _next(resource, answer, given, look, quote(request.scope["path"], "/@%"))
     place = {"height": look.height, "block": look.block_id.hex(), "time": moment(look.time_ms)}
     return json.dumps({"schema": resource.schema, "at": place, **told}, ensure_ascii=False).encode()
 
@@ -130,7 +161,7 @@ def _next(resource: Resource, answer: Any, given: Mapping[str, str], look: Look,
 
 
 def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, *, at_once: int) -> ASGIApp:
-    """``shelf`` has as many folders as threads read: ``at_once``, and one for ``live``."""
+    """``at_once``: how many answers are worked out at the same time."""
     answers = Answers(shelf, desk, tray, at_once)
     network_id, node = shelf.network_id, shelf.config.name
 
@@ -149,10 +180,10 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
 
         return respond
 
-    description = json.dumps(described(RESOURCES)).encode()
+    description = described(RESOURCES)
 
     async def openapi(request: Request) -> Response:
-        return Response(description, media_type="application/json")
+        return JSONResponse({**description, "servers": [{"url": request.scope["root_path"].removesuffix(API) or "/"}]})
 
     async def stream(request: Request) -> Response:
         return await live.stream(request, token_of(request))
@@ -160,9 +191,8 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
     async def problem(request: Request, error: Exception) -> Response:
         return response_to(error)
 
-    routes: list[BaseRoute] = [Route(API + one.path, answering(one), methods=[one.method]) for one in RESOURCES]
-    routes += [Route(f"{API}/openapi.json", openapi), Route(f"{API}/live", stream)]
-    if STATIC.is_dir():
-        routes.append(Mount("/", StaticFiles(directory=STATIC, html=True)))
+    routes: list[BaseRoute] = [Route(one.path, answering(one), methods=[one.method]) for one in RESOURCES]
+    routes += [Route("/openapi.json", openapi), Route("/live", stream)]
+    routes = [Mount(API, Router(routes, redirect_slashes=False)), Mount("/", StaticFiles(directory=STATIC, html=True))]
     handlers: dict[Any, Any] = {P2PLedgerError: problem, HTTPException: problem, Exception: problem}
     return Guard(Starlette(routes=routes, exception_handlers=handlers), reach)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
+from array import array
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from p2pledger import core
 from p2pledger.network.contents import concerns
-from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_types import Digest
 from p2pledger.primitives.forms import operation_name, within
@@ -19,6 +19,7 @@ from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
 from p2pledger.primitives.transactions import Operation, SignedTransaction
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Limit, Resource, read
+from p2pledger.web.votes import Step, VoteLine, steps_of, votes_of
 
 __all__ = ["RESOURCES", "BlockLine", "BlockName", "OperationLine", "block_line", "height_named", "operation_lines"]
 
@@ -29,7 +30,7 @@ BlockName = Annotated[str, within(1, 64)]
 @dataclass(frozen=True, slots=True)
 class BlockLine:
     """A final block. ``proposer`` is the name of the validator that made it. ``refused``: transactions of it that
-    changed nothing."""
+    changed nothing; null for those who may not read everything."""
 
     height: int
     id: bytes
@@ -38,7 +39,7 @@ class BlockLine:
     epoch: int
     view: int
     transactions: int
-    refused: int
+    refused: int | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +61,8 @@ class BlockAnswer:
     parent_state_root: bytes
     parent_receipts_root: bytes
     rules_version: int
+    steps: tuple[Step, ...]
+    votes: tuple[VoteLine, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,14 +99,6 @@ class Transactions:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
-    """``step``: ordered (the time of its block), final."""
-
-    step: str
-    time_ms: int
-
-
-@dataclass(frozen=True, slots=True)
 class TransactionAnswer:
     """``transaction`` is null where it concerns others: then only its end is told."""
 
@@ -116,15 +111,11 @@ class TransactionAnswer:
     steps: tuple[Step, ...]
 
 
-def _block(look: Look, height: int) -> Block:
-    return Block.decode(look.past.finals.block(height)) if height else look.past.genesis.block
-
-
 def block_line(look: Look, height: int) -> BlockLine:
     """One block in a list."""
-    header = _block(look, height).header
+    header = look.block(height).header
     ids, codes, _ = look.past.index.receipts(height)
-    refused = sum(codes[at : at + 2] != b"\0\0" for at in range(0, len(codes), 4))
+    refused = len(ids) // 32 - array("H", codes)[::2].count(0) if look.scope.reads_all else None
     proposer = look.validator(header.proposer)
     return BlockLine(height, header.id, header.time_ms, proposer, header.epoch, header.view, len(ids) // 32, refused)
 
@@ -159,7 +150,7 @@ def height_named(look: Look, named: str) -> int:
 def block(look: Look, block: BlockName) -> BlockAnswer:
     """One final block, by its height or identifier."""
     height = height_named(look, block)
-    found = _block(look, height)
+    found = look.block(height)
     header = found.header
     return BlockAnswer(
         block_line(look, height),
@@ -169,6 +160,8 @@ def block(look: Look, block: BlockName) -> BlockAnswer:
         header.parent_state_root,
         header.parent_receipts_root,
         header.protocol_version,
+        steps_of(look, header),
+        votes_of(look, header),
     )
 
 
@@ -176,28 +169,28 @@ def transactions(look: Look, block: BlockName, after: Height = "", limit: Limit 
     """The transactions of a block, with their operations in words and how they ended."""
     height, first = height_named(look, block), _number(after) + 1 if after else 0
     lines: list[TransactionLine] = []
-    for index, data in _signed(look, height, first):
+    _, codes, rules = look.past.index.receipts(height)
+    for index, _, data in _signed(look, height, first):
         if not concerns(look.scope, data):
             continue
         if len(lines) == limit:
             return Transactions(block_line(look, height), tuple(lines), str(lines[-1].index))
-        lines.append(_line(look, height, index, data))
+        lines.append(_line(look, codes, rules, index, data))
     return Transactions(block_line(look, height), tuple(lines), "")
 
 
-def _signed(look: Look, height: int, first: int = 0) -> Iterator[tuple[int, bytes]]:
-    """The signed transactions of a block from a number on, each with its own."""
+def _signed(look: Look, height: int, first: int = 0) -> Iterator[tuple[int, int, bytes]]:
+    """The signed transactions of a block from a number on, each behind its number and that of its batch."""
     index, genesis = 0, look.past.genesis
-    for digest in _block(look, height).digests:
+    for batch, digest in enumerate(look.block(height).digests):
         columns = core.scan_batch(look.past.finals.batch(digest), genesis.network_id, limits_of(genesis.parameters))
         for at in range(max(0, first - index), columns.count):
-            yield index + at, columns.transaction(at)
+            yield index + at, batch, columns.transaction(at)
         index += columns.count
 
 
-def _line(look: Look, height: int, index: int, data: bytes) -> TransactionLine:
+def _line(look: Look, codes: bytes, rules: Mapping[int, str], index: int, data: bytes) -> TransactionLine:
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
-    _, codes, rules = look.past.index.receipts(height)
     code, operation = (int.from_bytes(codes[4 * index + at : 4 * index + at + 2], "big") for at in (0, 2))
     body = signed.transaction
     return TransactionLine(
@@ -224,11 +217,11 @@ def transaction(look: Look, id: Digest) -> TransactionAnswer:
     if outcome is None or outcome.height > look.height:
         hint = "It may still be on its way; above the height up to which it was valid it never comes"
         raise InvalidInput(f"no final block has a transaction {id.hex()}", hint=hint, code="unknown_transaction")
-    ids, _, _ = look.past.index.receipts(outcome.height)
+    ids, codes, rules = look.past.index.receipts(outcome.height)
     index = next(at for at in range(len(ids) // 32) if ids[32 * at : 32 * at + 32] == id)
-    _, data = next(_signed(look, outcome.height, index))
-    told = _line(look, outcome.height, index, data) if concerns(look.scope, data) else None
-    steps = (Step("ordered", outcome.time_ms),)
+    _, batch, data = next(_signed(look, outcome.height, index))
+    told = _line(look, codes, rules, index, data) if concerns(look.scope, data) else None
+    steps = steps_of(look, look.block(outcome.height).header, batch)
     words = Reason(outcome.code).title, sentence_of(outcome.code), outcome.rule
     return TransactionAnswer(id, *words, block_line(look, outcome.height), told, steps)
 

@@ -21,7 +21,7 @@ from p2pledger.primitives.statements import ContractLine, Contracts
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Resource, read
 
-__all__ = ["RESOURCES"]
+__all__ = ["RESOURCES", "projected"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +83,7 @@ def contract(look: Look, contract: Reference, assume: Annotated[str, within(0, 1
     flows: list[Event] = []
     unknown = ""
     try:
-        flows = _projected(look, line, terms, assumed)
+        flows = projected(look, line, terms, assumed)
     except InvalidInput as error:
         unknown = str(error)
     told = tuple([_flow(event) for event in flows if event.payoff])
@@ -103,7 +103,7 @@ def _assumed(text: str) -> Observed:
     return Observed().assuming(values)
 
 
-def _projected(look: Look, line: ContractLine, terms: Terms, assumed: Observed) -> list[Event]:
+def projected(look: Look, line: ContractLine, terms: Terms, assumed: Observed) -> list[Event]:
     """What is still to come of a contract, from the side of ``by``."""
     calendars = {row.name: row.is_business_day for _, row in look.read.books.rows(CalendarRow)}
     told = replace(assumed, events=(Unplanned(line.exercised, "XD"),) if line.exercised else ())

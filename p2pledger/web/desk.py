@@ -16,9 +16,9 @@ from p2pledger.api.client import CannotConnect, Client, NodeRefused, Place
 from p2pledger.api.drafts import Draft
 from p2pledger.api.ledger import Ledger
 from p2pledger.cluster.directory import ClusterState
-from p2pledger.ledger.finality import Turn
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.server.config import load_config, load_genesis, load_keypair
+from p2pledger.web.turns import Turns
 
 __all__ = ["Desk"]
 
@@ -37,8 +37,9 @@ class Desk:
         self._client: Client | None = None
         self._ledger: Ledger | None = None
         self._found = trio.Event()
-        self.turns: tuple[Turn, ...] = ()
-        """How the validators changed, epoch by epoch from the second on, as far as it is known here."""
+        self.long_work = trio.CapacityLimiter(2)
+        """Held by whoever asks the node many questions for one answer."""
+        self.turns = Turns()
         self._trouble: P2PLedgerError = CannotConnect("the node was not reached yet", hint="Try again in a second")
 
     async def run(self) -> None:

@@ -12,9 +12,11 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any, Final
+from urllib.parse import unquote
 
 import trio
 from starlette.datastructures import Headers, MutableHeaders
+from starlette.responses import RedirectResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -33,6 +35,7 @@ _HEADERS: Final = {
         "default-src 'self'; img-src 'self' data: blob:; object-src 'none'; base-uri 'none'; form-action 'self'; "
         "frame-ancestors 'none'"
     ),
+    "Cache-Control": "no-cache",  # or a browser mixes the scripts of two releases
     "Cross-Origin-Resource-Policy": "same-origin",
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
@@ -42,19 +45,20 @@ _HEADERS: Final = {
 @dataclass(frozen=True, slots=True)
 class Reach:
     """Under which names and where this interface is reached. ``proxies``: addresses whose ``X-Forwarded-Prefix`` is
-    believed."""
+    believed. ``members_only``: nobody reads without the token of a member."""
 
     names: Collection[str] = ()
     prefix: str = ""
     proxies: Collection[str] = ()
+    members_only: bool = False
 
     @classmethod
-    def of(cls, names: Collection[str], prefix: str, proxies: Collection[str]) -> Reach:
+    def of(cls, names: Collection[str], prefix: str, proxies: Collection[str], *, members_only: bool = False) -> Reach:
         """From what somebody has written. InvalidInput for a prefix that is no path."""
         path = f"/{prefix.strip('/')}".rstrip("/")
         if not _PREFIX.fullmatch(path):
             raise InvalidInput(f"{prefix!r} is no path", hint="Write it as /ledger", code="bad_prefix")
-        return cls(names, path, proxies)
+        return cls(names, path, proxies, members_only)
 
     def is_host(self, host: str) -> bool:
         """Whether ``Host`` names this interface."""
@@ -99,9 +103,15 @@ class Guard:
             headers = Headers(scope=scope)
             self._judge(headers)
             prefix = self._reach.prefix_of(headers, (scope.get("client") or ("",))[0])
-            path = scope["path"]
-            inside = path.removeprefix(prefix) if path == prefix or path.startswith(f"{prefix}/") else path
-            there: dict[str, Any] = {**scope, "root_path": prefix, "path": prefix + (inside or "/")}
+            # A slash in a name or reference, written as %2F, must not part the path.
+            parts = scope["raw_path"].decode("latin-1").split("/")
+            path = "/".join([unquote(part).replace("%", "%25").replace("/", "%2F") for part in parts])
+            if path == prefix:  # The addresses in the pages are relative: they need the slash.
+                query = scope["query_string"].decode("latin-1")
+                await RedirectResponse(f"{prefix}/{'?' if query else ''}{query}")(scope, receive, answer)
+                return
+            inside = path.removeprefix(prefix) if path.startswith(f"{prefix}/") else path
+            there: dict[str, Any] = {**scope, "root_path": prefix, "path": prefix + inside}
             await self._app(there, _Body(receive).receive, answer)
         except P2PLedgerError as error:
             await response_to(error)(scope, receive, answer)
@@ -138,11 +148,12 @@ class _Body:
         self._receive = receive
         self._left_bytes = MOST_BODY_BYTES
         self._is_whole = False
+        self._until_s = trio.current_time() + _BODY_WITHIN_S
 
     async def receive(self) -> Message:
         if self._is_whole:  # What comes now is the end of the connection.
             return await self._receive()
-        with trio.move_on_after(_BODY_WITHIN_S):
+        with trio.move_on_at(self._until_s):
             message = await self._receive()
             self._is_whole = message["type"] != "http.request" or not message.get("more_body", False)
             self._left_bytes -= len(message.get("body", b""))

@@ -8,13 +8,16 @@ away: what he has not fetched stays in the index.
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import asdict, dataclass
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, TypeAlias
 
 import trio
 from starlette.requests import Request
-from starlette.responses import StreamingResponse
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
 
 from p2pledger.api.events import position_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -32,6 +35,8 @@ __all__ = ["Live"]
 MOST_STREAMS: Final = 256
 _LOOK_EVERY_S: Final = 0.1
 _HEARTBEAT_S: Final = 15.0
+_STALLED_S: Final = 300.0
+"""A reader who takes nothing for so long loses his stream, and resumes like any other."""
 _BLOCKS: Final = 200
 """Most blocks that are read together."""
 _EVENTS: Final = 1_000
@@ -45,6 +50,35 @@ class _Asked:
 
     account: bytes
     token: Token | None
+
+
+_Write: TypeAlias = Callable[[str], Awaitable[None]]
+
+
+class _Stream(Response):
+    """Sends what ``tell`` writes, until that returns or the reader leaves."""
+
+    def __init__(self, tell: Callable[[_Write], Awaitable[None]]) -> None:
+        self.status_code, self.media_type, self._tell = 200, "text/event-stream", tell
+        self.init_headers({"Cache-Control": "no-store", "X-Accel-Buffering": "no"})
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def until_he_leaves() -> None:
+            with suppress(Problematic):
+                while (await receive())["type"] != "http.disconnect":
+                    pass
+            nursery.cancel_scope.cancel()
+
+        async def write(text: str) -> None:
+            nursery.cancel_scope.deadline = trio.current_time() + _STALLED_S
+            await send({"type": "http.response.body", "body": text.encode(), "more_body": bool(text)})
+
+        await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(until_he_leaves)
+            await self._tell(write)
+            await write("")
+            nursery.cancel_scope.cancel()
 
 
 class Live:
@@ -78,14 +112,12 @@ class Live:
         news.set()
 
     def _height(self) -> int:
-        with self._shelf.past() as past:
+        with suppress(P2PLedgerError), self._shelf.past() as past:
             return past.index.height
+        return -1  # The index is being made anew. The readers wake up, and are told.
 
-    async def stream(self, request: Request, token: Token | None) -> StreamingResponse:
+    async def stream(self, request: Request, token: Token | None) -> Response:
         """The response, once its first part is there: whoever may not read it, or asks wrongly, is told by status."""
-        if self._count >= MOST_STREAMS:
-            hint = f"There are {MOST_STREAMS} streams at most: end one, or ask for pages of events"
-            raise Problematic("too many streams are open", hint=hint, code="busy")
         for name in request.query_params:
             if name not in ("account", "after"):
                 raise InvalidInput(
@@ -95,28 +127,30 @@ class Live:
         who = request.query_params.get("account", "")
         asked, position = await trio.to_thread.run_sync(self._begin, who, after, token, limiter=self._limiter)
         first, position = await self._page(asked, position)
-        headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
-        return StreamingResponse(
-            self._parts(asked, first, position), headers=headers, media_type="text/event-stream; charset=utf-8"
-        )
+        if self._count >= MOST_STREAMS:
+            hint = f"There are {MOST_STREAMS} streams at most: end one, or ask for pages of events"
+            raise Problematic("too many streams are open", hint=hint, code="busy")
+        # Whoever loses the stream before its first event resumes from here, and not from a later "now".
+        first = first or f"id: {position.height if after == 'now' else after.strip()}\n\n"
+        return _Stream(partial(self._follow, asked, first, position))
 
-    async def _parts(self, asked: _Asked, part: str, position: Position) -> AsyncIterator[str]:
+    async def _follow(self, asked: _Asked, part: str, position: Position, write: _Write) -> None:
         self._count += 1
         try:
-            yield f"retry: 1000\n\n{part}"
+            await write(f"retry: 1000\n\n{part}")
             while not self._is_over:
                 news = self._news
                 try:
                     part, position = await self._page(asked, position)
                 except P2PLedgerError as error:
-                    yield _event("problem", "", asdict(problem_of(error)))
+                    await write(_event("problem", "", asdict(problem_of(error))))
                     return
                 if not part:
                     with trio.move_on_after(_HEARTBEAT_S):
                         await news.wait()
                     part = "" if news.is_set() else ": nothing new\n\n"
                 if part:
-                    yield part
+                    await write(part)
         finally:
             self._count -= 1
 
@@ -127,6 +161,8 @@ class Live:
         with self._shelf.past() as past:
             look = self._shelf.look(past, past.index.height, token)
             account = look.value(Account("account"), who) if who else b""
+            if account:
+                look.require("the events of", account)
             position = Position(look.height, b"", _WHOLE_BLOCK) if after == "now" else position_of(after)
             return _Asked(account, token), position
 
@@ -143,6 +179,8 @@ class Live:
                 raise InvalidInput(
                     what, why=f"block {position.height} is {there[:16]}", hint=hint, code="foreign_cursor"
                 )
+            if newest == position.height and position.skip >= _WHOLE_BLOCK:
+                return "", position
             look = self._shelf.look(past, newest, asked.token)
             parts: list[str] = []
             events = []

@@ -9,23 +9,26 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from difflib import get_close_matches
 from typing import Any, Final
 
 from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.market.reading.readers import NotEntitled
-from p2pledger.ledger.market.reading.views import VIEWS
+from p2pledger.ledger.market.reading.views import ARGUMENTS, VIEWS
 from p2pledger.ledger.tables import Asset, Party, ValidatorsRow
+from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.forms import Field
+from p2pledger.primitives.forms import AssetName, Field
 from p2pledger.primitives.forms_text import value_of
 from p2pledger.primitives.names import asset_text
+from p2pledger.server.config import ServerConfig
 from p2pledger.server.index.past import Past
 from p2pledger.storage.index_reader import PastState
 from p2pledger.web.names import names_of
 
-__all__ = ["ANSWER_S", "NO_KEY", "Look", "TooLong"]
+__all__ = ["ANSWER_S", "NO_KEY", "Look", "TooLong", "refusals"]
 
 ANSWER_S: Final = 10.0
 """For which an answer is worked out."""
@@ -61,20 +64,33 @@ class _Timed:
 
 
 class Look:
-    """``node``: its name. ``key`` and ``session``: the key of who asks, and the name under which he does."""
+    """``config``: of the node. ``key`` and ``session``: the key of who asks, and the name under which he does."""
 
     def __init__(
-        self, past: Past, height: int, *, until_s: float, node: str = "", key: bytes = NO_KEY, session: str = ""
+        self, past: Past, height: int, *, until_s: float, config: ServerConfig, key: bytes = NO_KEY, session: str = ""
     ) -> None:
-        self.past, self.height, self.node = past, height, node
+        self.past, self.height, self._until_s = past, height, until_s
+        self.node, self.directory = config.name, config.directory
         self.block_id = past.index.block_at(height) or b""
-        place = past.place(height)
-        self.time_ms = place.time_ms
         self.scope = past.reader(key, session)
-        self.read = Reading(_Timed(past.index.at(height), until_s), place, key, self.scope)
+        self.read = self.reading(height)
+        self.time_ms = self.read.place.time_ms
         self.names = names_of(self.read.books)
         self._called: dict[bytes, str] = {}
         self._validators: dict[bytes, str] = {}
+
+    @property
+    def is_late(self) -> bool:
+        """Whether half of the time is gone: a page that is still being searched for had better end here."""
+        return time.monotonic() > self._until_s - ANSWER_S / 2
+
+    def reading(self, height: int) -> Reading:
+        """Another height, for the same reader and within the same time."""
+        state = _Timed(self.past.index.at(height), self._until_s)
+        return Reading(state, self.past.place(height), self.scope.key, self.scope)
+
+    def block(self, height: int) -> Block:
+        return Block.decode(self.past.finals.block(height)) if height else self.past.genesis.block
 
     # --- what records do not say themselves --------------------------------------------------------------------------
 
@@ -91,14 +107,17 @@ class Look:
 
     def value(self, field: Field, text: str) -> Any:
         """What somebody wrote for a field. InvalidInput, with what he may have meant."""
-        return value_of(field, text, self.names)
+        try:
+            return value_of(field, text, self.names)
+        except InvalidInput as error:
+            if isinstance(field, AssetName):  # A wrong check digit, or an ISIN without its register.
+                error.hint = self._near_asset(text) or error.hint
+            raise
 
     def require(self, what: str, account: bytes, asset: bytes = b"") -> None:
         """InvalidInput ``not_entitled`` unless who asks may read it. ``what``: ``the events of``."""
-        try:
+        with refusals():
             self.scope.require(what, [account], asset or None)
-        except NotEntitled as refusal:
-            raise InvalidInput(str(refusal), code="not_entitled") from None
 
     def has(self, view: str, identifier: bytes) -> bool:
         """Whether a view tells something of what has this identifier."""
@@ -119,9 +138,12 @@ class Look:
         """InvalidInput ``unknown_asset`` where it does not exist at this height."""
         row = self.read.books.asset(asset)
         if row is None:
-            near = self.near(asset_text(asset), (asset_text(key) for key, _ in self.read.books.rows(Asset)))
+            near = self._near_asset(asset_text(asset))
             raise InvalidInput(f"there is no asset {asset_text(asset)}", hint=near, code="unknown_asset")
         return row
+
+    def _near_asset(self, text: str) -> str:
+        return self.near(text[:80], (asset_text(key) for key, _ in self.read.books.rows(Asset)))
 
     def near(self, name: str, known: Iterator[str]) -> str:
         """Which of the known names was meant, as a question; empty where none is near."""
@@ -134,11 +156,22 @@ class Look:
     def view(self, name: str, *arguments: Value) -> Any:
         """The statement of a view. InvalidInput with the code of the view where it gives none."""
         count, respond = VIEWS[name]
-        try:
-            return respond(self.read, Fields(tuple(arguments), what=f"view {name}", count=count))
-        except NoView as refusal:
-            raise InvalidInput(str(refusal), code=refusal.code) from None
-        except NotEntitled as refusal:
-            raise InvalidInput(str(refusal), code="not_entitled") from None
-        except PeerFault as fault:
-            raise InvalidInput(str(fault), code="bad_arguments") from None
+        with refusals():
+            if ARGUMENTS[name] and ARGUMENTS[name][0].name == "reader":
+                # These views judge the reader by the state that they read. A key that was replaced since reads nothing.
+                today = self.reading(self.past.index.height)
+                respond(today, Fields(arguments, what=f"view {name}", count=count))
+            return respond(self.read, Fields(arguments, what=f"view {name}", count=count))
+
+
+@contextmanager
+def refusals() -> Iterator[None]:
+    """InvalidInput in the place of what views and readers raise."""
+    try:
+        yield
+    except NoView as refusal:
+        raise InvalidInput(str(refusal), code=refusal.code) from None
+    except NotEntitled as refusal:
+        raise InvalidInput(str(refusal), code="not_entitled") from None
+    except PeerFault as fault:
+        raise InvalidInput(str(fault), code="bad_arguments") from None

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from heapq import nlargest
 from itertools import islice
 from typing import Annotated, Final
 
 from p2pledger.ledger.market.conditions.instruments import InstrumentRow, circulating
 from p2pledger.ledger.tables import Asset, Holding, Party, Table
-from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_types import AssetName
 from p2pledger.primitives.forms import OPTIONAL
 from p2pledger.primitives.names import AssetKind, asset_text
@@ -83,6 +83,20 @@ class Holders:
 
 
 @dataclass(frozen=True, slots=True)
+class Concentration:
+    """``largest``: the ten accounts that hold most. ``herfindahl``: the sum of the squares of all shares, from 0 to 1.
+    Where ``is_whole`` is false the time for an answer was too short, and all is of the first ``holders`` accounts."""
+
+    asset: bytes
+    decimals: int
+    held: int
+    holders: int
+    herfindahl: float
+    is_whole: bool
+    largest: tuple[Holder, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class PartyLine:
     account: bytes
     name: str
@@ -125,14 +139,36 @@ def instrument(look: Look, asset: AssetName) -> InstrumentAnswer:
 def holders(look: Look, asset: AssetName, after: After = b"", limit: Limit = 100) -> Holders:
     """The register of an instrument: who holds it, in the order of accounts. For its issuer and its depository; in an
     open network for all."""
-    row = look.asset(asset)
-    if not look.scope.may_read_asset(asset):
-        raise InvalidInput(str(look.scope.refusal(f"who holds {asset_text(asset)}")), code="not_entitled")
+    row = _readable(look, asset)
     page = look.read.version.scan(Table.HOLDINGS, asset, asset + after if after else None, limit + 1)
     held = [(key[16:], Holding.decode(data)) for key, data in page[:limit]]
     lines = tuple([Holder(account, holding.free, holding.locked) for account, holding in held])
     total = circulating(look.read.books, asset)
     return Holders(asset, row.decimals, total, lines, lines[-1].account if len(page) > limit else b"")
+
+
+def concentration(look: Look, asset: AssetName) -> Concentration:
+    """How much of an instrument lies in few accounts. For those who may read its register."""
+    row = _readable(look, asset)
+    largest: list[tuple[int, int, bytes]] = []
+    count = total = squares = 0
+    after = None
+    while (page := look.read.version.scan(Table.HOLDINGS, asset, after, 5_000)) and not look.is_late:
+        decoded = ((Holding.decode(data), key) for key, data in page)
+        held = [(one.free + one.locked, one.locked, key) for one, key in decoded if one.free or one.locked]
+        count, after = count + len(held), page[-1][0]
+        total += sum([amount for amount, _, _ in held])
+        squares += sum([amount * amount for amount, _, _ in held])
+        largest = nlargest(10, largest + held)
+    lines = tuple([Holder(key[16:], amount - locked, locked) for amount, locked, key in largest])
+    return Concentration(asset, row.decimals, total, count, squares / (total * total or 1), not page, lines)
+
+
+def _readable(look: Look, asset: bytes) -> Asset:
+    row = look.asset(asset)
+    if not look.scope.may_read_asset(asset):
+        raise look.scope.refusal(f"who holds {asset_text(asset)}")
+    return row
 
 
 def parties(look: Look, after: After = b"", limit: Limit = 100) -> Parties:
@@ -154,6 +190,7 @@ RESOURCES: Final[tuple[Resource, ...]] = (
     read("/instruments", instruments, _TAG),
     read("/instruments/{asset}", instrument, _TAG),
     read("/instruments/{asset}/holders", holders, _TAG),
+    read("/instruments/{asset}/concentration", concentration, _TAG),
     read("/instruments/{asset}/actions", actions, _TAG),
     read("/parties", parties, _TAG),
 )

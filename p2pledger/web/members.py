@@ -14,13 +14,9 @@ from p2pledger.primitives.forms import OPTIONAL, within
 from p2pledger.primitives.history import Position
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.statements import (
-    Forecast,
     Income,
-    InstructionReasons,
     OrderRecords,
     Positions,
-    ReasonLine,
-    ReasonList,
     Tasks,
 )
 from p2pledger.web.look import Look
@@ -28,16 +24,15 @@ from p2pledger.web.resources import Limit, Resource, read
 
 __all__ = ["RESOURCES", "happened"]
 
-MaybeAccount = Annotated[Account, OPTIONAL]
 MaybeAsset = Annotated[AssetName, OPTIONAL]
 AfterReference = Annotated[Reference, OPTIONAL]
-Word = Annotated[str, within(0, 35)]
+_EVENTS_AT_ONCE: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
 class PartyAnswer:
-    """``owner`` is the party to which the account belongs; empty where nobody has said so. ``accounts`` are those of
-    the party that the reader may know."""
+    """``owner`` is the party to which the account belongs; empty where nobody has said so, or the reader may not
+    know. ``accounts`` are those of the party that he may know."""
 
     account: bytes
     owner: bytes
@@ -58,19 +53,13 @@ class Happenings:
     next: str
 
 
-@dataclass(frozen=True, slots=True)
-class InstructionAnswer:
-    """``forecast`` says what settling it would give; null once that is done."""
-
-    instruction: InstructionReasons
-    forecast: Forecast | None
-
-
 def party(look: Look, who: Account) -> PartyAnswer:
     """A party or an account: whose it is, and who acts for it."""
     row, owner = look.read.books.account(who), party_of(look.read.books, who)
     if row is None:
         raise InvalidInput(f"there is no account {who.hex()}", code="unknown_account")
+    if owner != who and not look.scope.may_read(who):
+        owner = None
     told = None if owner is None else look.read.books.row(Party, owner)
     words = ("", (), "", "") if told is None else (told.name, told.roles, told.lei, told.country)
     accounts = [one for one in look.read.accounts(who) if one == who or look.scope.may_read(one)]
@@ -103,13 +92,18 @@ def events(
     """What happened to an account, in order: units that moved, and dealings that changed. ``asset``: movements of this
     one only."""
     look.require("the events of", who, asset)
+    if asset:
+        look.asset(asset)
     position = position_of(after) if after else Position()
     lines: list[Moved | Changed] = []
-    for event in happened(look, who, position, limit + 1):
-        if asset and not (isinstance(event, Moved) and event.asset == asset_text(asset)):
-            continue
-        lines.append(event)
-    return Happenings(who, tuple(lines[:limit]), lines[limit - 1].cursor if len(lines) > limit else "")
+    while True:
+        page = happened(look, who, position, _EVENTS_AT_ONCE if asset else limit + 1)
+        lines += [one for one in page if not asset or (isinstance(one, Moved) and one.asset == asset_text(asset))]
+        if len(lines) > limit or not page:
+            return Happenings(who, tuple(lines[:limit]), lines[limit - 1].cursor if len(lines) > limit else "")
+        if look.is_late:
+            return Happenings(who, tuple(lines), page[-1].cursor)
+        position = position_of(page[-1].cursor)
 
 
 def happened(look: Look, account: bytes, position: Position, limit: int) -> list[Moved | Changed]:
@@ -129,39 +123,6 @@ def happened(look: Look, account: bytes, position: Position, limit: int) -> list
     return [event for event in found if isinstance(event, Moved | Changed)]
 
 
-def instructions(
-    look: Look,
-    party: MaybeAccount = b"",
-    by: MaybeAccount = b"",
-    reference: Word = "",
-    settlement: Word = "",
-    code: Word = "",
-    after: AfterReference = b"",
-    limit: Limit = 100,
-) -> ReasonList:
-    """Instructions, each with why it is where it is: those in which ``party`` takes part, that ``by`` made, that have
-    this reference, this status of settlement (pending, failing, settled) or this code."""
-    lines: list[ReasonLine] = []
-    while True:
-        page: ReasonList = look.view("instruction_list", party, by, reference, after, limit)
-        for line in page.lines:
-            if settlement in ("", line.line.settlement) and code in ("", line.line.code):
-                lines.append(line)
-        if len(lines) > limit or not page.next:
-            return ReasonList(tuple(lines[:limit]), lines[limit - 1].line.id if len(lines) > limit else b"")
-        after = page.next
-
-
-def instruction(look: Look, instruction: Reference) -> InstructionAnswer:
-    """One instruction: its statuses and moments, why it is where it is for each side, who lacks what, and what settling
-    it would give."""
-    told: InstructionReasons = look.view("instruction_reasons", instruction)
-    forecast: Forecast | None = None
-    if told.told.line.processing in ("pending", "accepted") and told.told.line.settlement != "settled":
-        forecast = look.view("forecast", instruction)
-    return InstructionAnswer(told, forecast)
-
-
 def orders(look: Look, after: AfterReference = b"") -> OrderRecords:
     """The orders of authority: who made them, over what, when, and what ended them."""
     found: OrderRecords = look.view("order_records", after)
@@ -175,7 +136,5 @@ RESOURCES: Final[tuple[Resource, ...]] = (
     read("/parties/{who}/tasks", tasks, _TAG),
     read("/parties/{who}/income", income, _TAG),
     read("/parties/{who}/events", events, _TAG),
-    read("/instructions", instructions, _TAG),
-    read("/instructions/{instruction}", instruction, _TAG),
     read("/orders", orders, _TAG),
 )

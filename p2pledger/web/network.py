@@ -18,7 +18,8 @@ __all__ = ["RESOURCES"]
 @dataclass(frozen=True, slots=True)
 class Status:
     """``final_height`` is that of the node, ``height`` (in ``at``) that of its index, which is what can be read.
-    ``is_closed``: each reads what concerns him; ``all_because`` says why you may read everything, empty if not."""
+    ``is_closed``: each reads what concerns him; ``all_because`` says why you may read everything, empty if not.
+    ``reader`` is the name in your token."""
 
     network: str
     network_id: bytes
@@ -31,6 +32,7 @@ class Status:
     now_ms: int
     is_closed: bool
     all_because: str
+    reader: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +100,7 @@ def status(look: Look) -> Status:
         time.time_ns() // 1_000_000,
         told.is_closed,
         told.all_because,
+        look.scope.name,
     )
 
 

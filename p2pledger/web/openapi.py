@@ -11,7 +11,7 @@ from p2pledger.primitives.forms import Choice, Field, Number, Switch, Text
 from p2pledger.web.errands import File
 from p2pledger.web.problems import MEDIA_TYPE, Problem
 from p2pledger.web.records import Schema, components, schema_of
-from p2pledger.web.resources import Resource
+from p2pledger.web.resources import BYTES, JSON, Resource
 
 __all__ = ["described"]
 
@@ -21,8 +21,11 @@ def described(resources: Iterable[Resource]) -> dict[str, Any]:
     schemas: dict[str, Schema] = {"Problem": schema_of(Problem), "At": _AT}
     paths: dict[str, Any] = {}
     for one in resources:
-        schemas.update(components(one.answer))
+        for name, schema in components(one.answer).items():
+            known = schemas.setdefault(name, schema)
+            assert known == schema, f"two records are called {name}"
         paths.setdefault(f"/api/v1{one.path}", {})[one.method.lower()] = _operation(one)
+    paths["/api/v1/live"] = {"get": _LIVE}
     return {
         "openapi": "3.1.0",
         "info": {
@@ -31,7 +34,8 @@ def described(resources: Iterable[Resource]) -> dict[str, Any]:
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "paths": paths,
-        "components": {"schemas": schemas},
+        "components": {"schemas": schemas, "securitySchemes": {"token": _TOKEN}},
+        "security": [{}, {"token": []}],
     }
 
 
@@ -48,13 +52,44 @@ _AT: Schema = {
 _AT_PARAMETER = {
     "name": "at",
     "in": "query",
-    "description": "A height or a moment: the answer is about the state then. The newest if not given.",
+    "description": "A height, a moment or a day. The nearest height that is kept answers; the newest if not given.",
     "schema": {"type": "string"},
+}
+_TOKEN = {"type": "http", "scheme": "bearer", "description": "Made by p2pledger web token."}
+_PROBLEM = {
+    "description": "What is wrong, and what to do next.",
+    "content": {MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
+}
+_LIVE = {
+    "operationId": "live",
+    "summary": "Server-Sent Events: block (BlockLine), and of one account moved (Moved) and changed (Changed).",
+    "tags": ["Events"],
+    "parameters": [
+        {"name": name, "in": place, "description": text, "schema": {"type": "string"}}
+        for name, place, text in (
+            ("account", "query", "Whose events to add to the blocks."),
+            ("after", "query", "A height or the identifier of an event; the newest block if not given."),
+            ("Last-Event-ID", "header", "The same; it wins."),
+        )
+    ],
+    "responses": {"200": {"description": "The stream.", "content": {"text/event-stream": {}}}, "default": _PROBLEM},
+}
+_OPERATION: Schema = {
+    "type": "object",
+    "properties": {"operation": {"type": "string", "examples": ["transfer"]}, "fields": {"type": "object"}},
+    "required": ["operation", "fields"],
+}
+_BODIES: dict[str, Schema] = {
+    BYTES: {"type": "string", "format": "binary"},
+    JSON: {
+        "type": "object",
+        "properties": {"operations": {"type": "array", "items": _OPERATION}},
+        "required": ["operations"],
+    },
 }
 
 
 def _operation(one: Resource) -> dict[str, Any]:
-    problem = {"content": {MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}}}
     told: dict[str, Any] = {
         "operationId": one.name,
         "summary": one.summary,
@@ -62,11 +97,11 @@ def _operation(one: Resource) -> dict[str, Any]:
         "parameters": [_parameter(one, parameter) for parameter in one.form],
         "responses": {
             "200": {"description": "The answer.", "content": _content(one)},
-            "default": {"description": "What is wrong, and what to do next.", **problem},
+            "default": _PROBLEM,
         },
     }
     if one.takes:
-        told["requestBody"] = {"required": True, "content": {kind: {} for kind in one.takes}}
+        told["requestBody"] = {"required": True, "content": {kind: {"schema": _BODIES[kind]} for kind in one.takes}}
     if not one.is_errand:
         told["parameters"].append(_AT_PARAMETER)
         told["responses"]["304"] = {"description": "It is what you have."}

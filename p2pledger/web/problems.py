@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from dataclasses import asdict, dataclass
 from http import HTTPStatus
 from typing import Final
@@ -10,6 +11,7 @@ from starlette.exceptions import HTTPException
 from starlette.responses import JSONResponse
 
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.storage.errors import DamagedStore, StorageFailed
 
 __all__ = ["MEDIA_TYPE", "Problem", "Problematic", "problem_of", "response_to"]
 
@@ -19,6 +21,8 @@ _STATUS: Final = {
     "not_entitled": HTTPStatus.FORBIDDEN,
     "foreign_origin": HTTPStatus.FORBIDDEN,
     "bad_token": HTTPStatus.UNAUTHORIZED,
+    "no_member": HTTPStatus.UNAUTHORIZED,
+    "too_many_drafts": HTTPStatus.TOO_MANY_REQUESTS,
     "late_token": HTTPStatus.UNAUTHORIZED,
     "foreign_token": HTTPStatus.UNAUTHORIZED,
     "foreign_host": HTTPStatus.MISDIRECTED_REQUEST,
@@ -63,13 +67,19 @@ def problem_of(error: P2PLedgerError) -> Problem:
         status = HTTPStatus.NOT_FOUND
     if status is None:
         status = HTTPStatus.BAD_REQUEST if isinstance(error, InvalidInput) else HTTPStatus.SERVICE_UNAVAILABLE
+    if isinstance(error, StorageFailed | DamagedStore):  # Their words name the operator's files.
+        logging.getLogger("p2pledger.web").warning("%s", error)
+        hint = "Ask again in a moment. The log of this interface says more"
+        error = Problematic("the index of the node cannot be read", hint=hint, code=error.code)
     detail = f"{error.what}{f' (in {error.where})' if error.where else ''}{f': {error.why}' if error.why else ''}"
     return Problem(_TYPE + error.code, status.phrase, int(status), detail, error.code, error.hint)
 
 
 def response_to(error: Exception) -> JSONResponse:
     """What becomes of a request that failed. What is no error of ours tells nothing of this program."""
+    headers = {"Cache-Control": "no-store"}
     if isinstance(error, HTTPException):
+        headers.update(error.headers or {})
         code = {404: "not_found", 405: "bad_method"}.get(error.status_code, "bad_request")
         hint = "The addresses of this interface are listed in /api/v1/openapi.json"
         error = InvalidInput(error.detail, hint=hint, code=code)
@@ -77,7 +87,6 @@ def response_to(error: Exception) -> JSONResponse:
         hint = "Report it, with the lines that this process has written at this time"
         error = Problematic("this program has a fault and cannot answer", hint=hint, code="failed")
     problem = problem_of(error)
-    headers = {"Cache-Control": "no-store"}
     if problem.status in _RETRY:
         headers["Retry-After"] = "1"
     if problem.status == HTTPStatus.UNAUTHORIZED:

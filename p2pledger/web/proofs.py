@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from p2pledger.cluster.proofs import fetch_holding_proof
-from p2pledger.ledger.finality import FinalityProof, check_finality
+from p2pledger.ledger.finality import FinalityProof, Turn, check_finality
 from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.field_types import Account, AssetName
 from p2pledger.web.chain import BlockName, height_named
 from p2pledger.web.errands import Errand, File
+from p2pledger.web.look import Look
 from p2pledger.web.resources import Resource, do
 
 __all__ = ["RESOURCES"]
@@ -21,10 +23,19 @@ _MOST_HEADERS: Final = 1_000
 
 async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
     """A file that proves what an account holds of an instrument, to whoever knows the genesis."""
-    await errand.look(lambda look: look.require("the holdings of", who, asset))
-    client = await errand.desk.client()
+
+    def allow(look: Look) -> None:
+        look.require("the holdings of", who, asset)
+        look.asset(asset)
+
+    await errand.look(allow)
+    client, genesis = await errand.desk.client(), errand.desk.genesis
+    turns: tuple[Turn, ...] = ()
+    if genesis.engine == "simplex":  # The next epoch may begin before the node has answered.
+        soon = (await client.status()).final_height + genesis.parameters.epoch_blocks // 2
+        turns = await errand.look(lambda look: errand.desk.turns.up_to(look, look.read.place.spec.epoch_of(soon)))
     try:
-        data = await fetch_holding_proof(client, errand.desk.genesis, who, asset, errand.desk.turns)
+        data = await fetch_holding_proof(client, genesis, who, asset, turns)
     except PeerFault as fault:
         raise InvalidInput(str(fault), code=fault.code) from None
     return File(f"{who.hex()[:16]}.proof", data)
@@ -44,20 +55,11 @@ async def block_proof(errand: Errand, block: BlockName) -> File:
         header = Block.decode(answer.block).header
         headers.append(header.encode())
         if answer.finalisation:
-            needed = max(0, header.epoch - 1)
-            turns = errand.desk.turns[:needed]
-            if len(turns) < needed:
-                raise no_turns(header.epoch)
+            turns = await errand.look(partial(errand.desk.turns.up_to, epoch=header.epoch))
             data = FinalityProof(genesis.encode(), turns, tuple(headers), answer.finalisation).encode()
             check_finality(data, genesis.hash)
             return File(f"block-{height}.final", data)
     raise P2PLedgerError("its finalisation is not there yet", hint="Ask again in a second", code="busy")
-
-
-def no_turns(epoch: int) -> InvalidInput:
-    why = f"the validators of epoch {epoch} have to be shown, and this process did not run when they were seated"
-    hint = "Take a proof by p2pledger certificate, from the store of a node that is stopped"
-    return InvalidInput("this cannot be proved here", why=why, hint=hint, code="no_turns")
 
 
 _TAG: Final = "Proofs"

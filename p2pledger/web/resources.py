@@ -16,7 +16,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, make_dataclass, replace
 from inspect import Parameter, getdoc, signature
-from typing import Annotated, Any, Final, TypeAlias, get_type_hints
+from typing import Annotated, Any, Final, TypeAlias, TypeVar, get_type_hints
 
 from p2pledger.ledger.market.reading.views import ARGUMENTS, VIEWS
 from p2pledger.primitives.errors import InvalidInput
@@ -25,13 +25,18 @@ from p2pledger.primitives.field_words import defaults_of, meant
 from p2pledger.primitives.forms import OPTIONAL, Field, Form, Switch, Text, form_of, within
 from p2pledger.web.look import Look
 
-__all__ = ["After", "Limit", "Resource", "do", "read", "views"]
+__all__ = ["BYTES", "JSON", "After", "Limit", "Offset", "Resource", "do", "page_of", "read", "views"]
 
+BYTES: Final = "application/octet-stream"
+JSON: Final = "application/json"
 Limit: TypeAlias = Annotated[int, within(1, 1_000)]
 """Lines of a page."""
 After: TypeAlias = Annotated[Account, OPTIONAL]
 """Where to go on: from ``next`` of the page before."""
+Offset: TypeAlias = Annotated[int, within(0, 2**32)]
+"""The same for a list that is worked out as a whole."""
 _LINES: Final = 100
+_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +105,11 @@ def read(path: str, respond: Callable[..., Any], tag: str) -> Resource:
 def do(method: str, path: str, respond: Callable[..., Any], tag: str, *takes: str) -> Resource:
     """A resource whose function does an errand. ``takes``: media types of the body."""
     return replace(read(path, respond, tag), method=method, takes=takes, is_errand=True)
+
+
+def page_of(lines: tuple[_T, ...], after: int, limit: int) -> tuple[tuple[_T, ...], int]:
+    """A page of a list, and the ``Offset`` of the next one; 0 where there is none."""
+    return lines[after : after + limit], after + limit if after + limit < len(lines) else 0
 
 
 def views() -> Iterator[Resource]:

@@ -6,21 +6,26 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from difflib import get_close_matches
+from itertools import islice
 from typing import Annotated, Final
 from unicodedata import normalize
 
 from p2pledger.ledger.market.conditions.orders import OrderRow
+from p2pledger.ledger.market.dealings.instructions import InstructionRow
 from p2pledger.ledger.tables import Asset, Party
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.forms import within
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.statements import InstructionLine
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Resource, read
 
-__all__ = ["RESOURCES"]
+__all__ = ["RESOURCES", "instruction_named"]
 
 _MOST: Final = 20
 """Lines of an answer."""
+_MOST_COMPARED: Final = 20_000
+"""Names, and references, among which the nearest are looked for."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,9 +50,8 @@ class SearchAnswer:
 def search(look: Look, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
     """Whatever a text names: instruments and parties also by a part of their names, all else by the whole of it, or by
     the first digits of its identifier."""
-    wanted = text.strip()
-    found = {(one.kind, one.id): one for one in _found(look, wanted)}
-    lines = list(found.values())[:_MOST]
+    wanted = text.strip() or text
+    lines = list({(one.kind, one.id): one for one in islice(_found(look, wanted), _MOST)}.values())
     return SearchAnswer(tuple(lines), () if lines else tuple(_near(look, wanted)))
 
 
@@ -56,6 +60,7 @@ def _found(look: Look, text: str) -> Iterator[Found]:
         yield _block(look, int(text))
     if re.fullmatch("[0-9a-fA-F]{64}", text):
         yield from _identified(look, bytes.fromhex(text))
+        return
     folded = _folded(text)
     for one in _named(look):
         if any(folded in _folded(word) for word in (one.title, one.detail.partition(";")[0])):
@@ -64,9 +69,7 @@ def _found(look: Look, text: str) -> Iterator[Found]:
         for line in look.view("instruction_list", b"", b"", text, b"", _MOST).lines:
             yield _instruction(look, line.line)
     if re.fullmatch("[0-9a-fA-F]{4,63}", text):
-        least = int(text.ljust(64, "0"), 16)
-        behind = (least - 1).to_bytes(32, "big") if least else b""
-        for line in look.view("instructions", b"", behind, _MOST).lines:
+        for line in look.view("instructions", b"", _before(text), _MOST).lines:
             if line.id.hex().startswith(text.lower()):
                 yield _instruction(look, line)
 
@@ -81,14 +84,21 @@ def _identified(look: Look, identifier: bytes) -> Iterator[Found]:
     if outcome is not None and outcome.height <= look.height:
         yield Found("transaction", digits, f"transaction {digits[:16]}", f"in block {outcome.height}")
     if look.read.books.account(identifier) is not None:
-        name = look.read.called(identifier)
+        name = look.read.called(identifier) if look.scope.may_read(identifier) else look.called(identifier)
         kind = "party" if look.read.books.row(Party, identifier) else "account"
-        yield Found(kind, digits, name, f"{kind} {digits[:16]}")
+        yield Found(kind, digits, name or digits[:16], f"{kind} {digits[:16]}")
     for kind in ("instruction", "contract"):
         if look.has(kind, identifier):
             yield Found(kind, digits, f"{kind} {digits[:16]}", "")
     if look.read.books.row(OrderRow, identifier) is not None:
-        yield Found("order", digits, f"order {digits[:16]}", "")
+        if any(one.line.id == identifier for one in look.view("order_records", _before(digits)).lines):
+            yield Found("order", digits, f"order {digits[:16]}", "")
+
+
+def _before(digits: str) -> bytes:
+    """The cursor behind which identifiers that begin so come first."""
+    least = int(digits.ljust(64, "0"), 16)
+    return (least - 1).to_bytes(32, "big") if least else b""
 
 
 def _block(look: Look, height: int) -> Found:
@@ -117,11 +127,41 @@ def _folded(text: str) -> str:
 def _near(look: Look, text: str) -> Iterator[Found]:
     """What somebody may have meant."""
     known: dict[str, Found] = {}
-    for one in _named(look):
+    for one in islice(_named(look), _MOST_COMPARED):
         for word in (one.title, one.title.partition("@")[0], one.detail if one.kind == "instrument" else ""):
             known.setdefault(_folded(word), one)
     near = get_close_matches(_folded(text), known, n=5, cutoff=0.6)
-    return iter({known[word].id: known[word] for word in near}.values())
+    yield from {known[word].id: known[word] for word in near}.values()
+    yield from (_instruction(look, line) for line in _near_instructions(look, text))
+
+
+def _near_instructions(look: Look, text: str) -> list[InstructionLine]:
+    """Those with the nearest references, of all that the reader may know."""
+    known = {
+        _folded(row.reference): key
+        for key, row in islice(look.read.books.rows(InstructionRow), _MOST_COMPARED)
+        if look.scope.may_read_any(filter(None, (row.by, row.counterparty)))
+    }
+    return [look.view("instruction", known[word]).line for word in get_close_matches(_folded(text), known, n=3)]
+
+
+def instruction_named(look: Look, text: str) -> bytes:
+    """The identifier of the instruction with this identifier or reference; of a matched pair, one side.
+
+    InvalidInput ``unknown_instruction`` with the nearest references, or ``ambiguous``.
+    """
+    if re.fullmatch("[0-9a-fA-F]{64}", text):
+        return bytes.fromhex(text)
+    lines = look.view("instruction_list", b"", b"", text, b"", 3).lines if len(text.encode()) <= 35 else ()
+    found: list[bytes] = [one.line.id for one in lines]
+    if not found:
+        near = " or ".join(line.reference for line in _near_instructions(look, text))
+        hint = f"Did you mean {near}?" if near else "Give its reference, or the 64 digits of its identifier"
+        raise InvalidInput(f"there is no instruction {text!r}", hint=hint, code="unknown_instruction")
+    if found[1:] not in ([], [look.view("instruction", found[0]).pair]):
+        hint = "Search for the reference, and choose one by its identifier"
+        raise InvalidInput(f"several trades have the reference {text!r}", hint=hint, code="ambiguous")
+    return found[0]
 
 
 RESOURCES: Final[tuple[Resource, ...]] = (read("/search", search, "Search"),)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -12,7 +13,6 @@ import trio
 from hypercorn.config import Config
 from hypercorn.trio import serve as hypercorn
 
-from p2pledger.primitives.errors import InvalidInput
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.web.app import application
 from p2pledger.web.desk import Desk
@@ -21,31 +21,32 @@ from p2pledger.web.live import Live
 from p2pledger.web.shelf import Shelf
 from p2pledger.web.tray import Tray
 
-__all__ = ["serve"]
+__all__ = ["give_way", "serve"]
 
 DRAFTS_FOLDER: Final = "drafts"
 _AT_ONCE: Final = 4
+_NICENESS: Final = 10
 _INDEX_WITHIN_S: Final = 60.0
 """For which an index is waited for that a node has only just begun."""
 
 
 async def serve(
     directory: Path,
-    host: str,
-    port: int,
+    listener: socket.socket,
     listening: Callable[[str], None],
     ended: Callable[[], Awaitable[None]],
     reach: Reach | None = None,
 ) -> None:
     """``directory``: of the node. ``listening`` is told the address; it ends in good order when ``ended`` returns."""
+    reach = reach or Reach()
     config = Config()
-    config.bind = [f"fd://{_listening(host, port)}"]
+    config.bind = [f"fd://{listener.detach()}"]
     config.errorlog = logging.getLogger("p2pledger.web")
     config.include_server_header = False
-    shelf = await _opened(directory)
+    shelf = await _opened(directory, reach)
     live, desk = Live(shelf), Desk(directory)
-    tray = Tray(directory / DRAFTS_FOLDER, shelf.network_id)
-    app: Any = application(shelf, desk, tray, live, reach or Reach(), at_once=_AT_ONCE)
+    tray = Tray(directory / DRAFTS_FOLDER)
+    app: Any = application(shelf, desk, tray, live, reach, at_once=_AT_ONCE)
 
     async def trigger() -> None:
         await ended()
@@ -60,27 +61,21 @@ async def serve(
             nursery.start_soon(live.run)
             nursery.start_soon(desk.run)
             [address] = await nursery.start(run)
-            listening(address + (reach.prefix if reach else ""))
+            listening(address + reach.prefix)
     finally:
         shelf.close()
 
 
-def _listening(host: str, port: int) -> int:
-    """The descriptor of a socket at this address. InvalidInput ``no_port`` where it cannot be had."""
-    try:
-        family = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][0]
-        return socket.create_server((host, port), family=family).detach()
-    except OSError as error:
-        hint = "Choose another with --port; 0 takes a free one"
-        why = error.strerror or str(error)
-        raise InvalidInput(f"{host}:{port} cannot be listened on", why=why, hint=hint, code="no_port") from None
+def give_way() -> None:
+    """Where processors are scarce, trades come before this process."""
+    os.nice(_NICENESS)
 
 
-async def _opened(directory: Path) -> Shelf:
+async def _opened(directory: Path, reach: Reach) -> Shelf:
     until = trio.current_time() + _INDEX_WITHIN_S
     while True:
         try:
-            return await trio.to_thread.run_sync(Shelf, directory, _AT_ONCE + 1)
+            return await trio.to_thread.run_sync(lambda: Shelf(directory, members_only=reach.members_only))
         except StorageFailed as error:
             if error.code != "no_index" or trio.current_time() > until:
                 raise

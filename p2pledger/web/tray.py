@@ -1,64 +1,87 @@
-"""Drafts that wait for signatures, each in a file of its own, until all have signed or nobody can any more."""
+"""Drafts that wait for signatures, until they are in a block, expire or are declined.
+
+Each is a file ``PROPOSER/ID.draft``. A proposer has room for so many, so one member cannot fill the tray for all.
+"""
 
 from __future__ import annotations
 
+import logging
 import threading
-from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from p2pledger.api.drafts import Draft
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_texts import Names
+from p2pledger.web.look import Look
+from p2pledger.web.problems import Problematic
 
-__all__ = ["Tray"]
+__all__ = ["MOST_DRAFTS", "MOST_DRAFTS_EACH", "Tray", "Waiting"]
 
-_MOST: Final = 1_000
-_SUFFIX: Final = ".draft"
+MOST_DRAFTS: Final = 1_000
+MOST_DRAFTS_EACH: Final = 50
+_ACCOUNT: Final = "[0-9a-f]" * 64
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting:
+    proposer: bytes
+    draft: Draft
 
 
 class Tray:
     """``folder`` is made with the first draft. Any thread may use it."""
 
-    def __init__(self, folder: Path, network_id: bytes) -> None:
-        self._folder, self._network_id = folder, network_id
-        self._changing = threading.Lock()
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._changing = threading.RLock()
 
-    def put(self, draft: Draft, height: int) -> Draft:
-        """Keeps a draft, with the signatures that other copies of it had here. InvalidInput: ``wrong_network``,
-        ``expired``, ``full``."""
-        draft.check(self._network_id, height)
+    def put(self, look: Look, proposer: bytes, draft: Draft) -> Waiting:
+        """Keeps a draft, with the signatures that other copies of it had here. InvalidInput ``wrong_network`` or
+        ``expired``; Problematic ``too_many_drafts`` or ``not_stored``."""
+        draft.check(look.past.genesis.network_id, look.height)
         with self._changing:
-            self._folder.mkdir(mode=0o700, exist_ok=True)
-            path = self._folder / f"{draft.id.hex()}{_SUFFIX}"
-            if path.exists():
-                draft = Draft.load(path, draft.names).merge(draft)
-            elif sum(1 for _ in self._drafts(height)) >= _MOST:
-                hint = "Send or remove some of them"
-                raise InvalidInput(f"{_MOST:,} drafts wait here already", hint=hint, code="busy")
-            draft.save(path)
-        return draft
+            if known := self.waiting(look, draft.id):
+                proposer, draft = known[0].proposer, known[0].draft.merge(draft)
+            elif self._is_full(proposer) and self.waiting(look) and self._is_full(proposer):  # Reading clears it up.
+                hint = f"Send or decline some. There is room for {MOST_DRAFTS_EACH} of a party, {MOST_DRAFTS:,} in all"
+                raise Problematic("too many drafts wait here", hint=hint, code="too_many_drafts")
+            try:
+                self._folder.mkdir(mode=0o700, exist_ok=True)
+                (self._folder / proposer.hex()).mkdir(exist_ok=True)
+                draft.save(self._folder / proposer.hex() / f"{draft.id.hex()}.draft")
+            except (OSError, InvalidInput) as error:
+                logging.getLogger("p2pledger.web").error("a draft was not stored: %s", error)
+                hint = "Ask the operator to look at the disk, and send it again"
+                raise Problematic("the draft cannot be stored", hint=hint, code="not_stored") from None
+        return Waiting(proposer, draft)
 
-    def get(self, identifier: bytes, names: Names) -> Draft:
-        """InvalidInput ``unknown_draft``."""
-        path = self._folder / f"{identifier.hex()}{_SUFFIX}"
-        if not path.exists():
-            raise InvalidInput(f"no draft {identifier.hex()} waits here", code="unknown_draft")
-        return Draft.load(path, names)
-
-    def drafts(self, names: Names, height: int) -> list[Draft]:
-        """Those that can still settle, in the order of their identifiers."""
+    def waiting(self, look: Look, identifier: bytes = b"") -> list[Waiting]:
+        """The drafts that can still settle, or the one with this identifier. The files of the others go."""
+        found = []
         with self._changing:
-            found = sorted(self._drafts(height))
-        return [Draft.load(path, names) for path in found if path.exists()]
+            for path in self._files(identifier):
+                try:
+                    found.append(Waiting(bytes.fromhex(path.parent.name), Draft.load(path, look.names)))
+                except InvalidInput as error:
+                    logging.getLogger("p2pledger.web").error("a draft is left out: %s", error)
+            outcomes = look.past.index.outcomes([one.draft.id for one in found]) if found else []
+            for one, outcome in zip(list(found), outcomes, strict=True):
+                # Anybody can send a copy with too few signatures: a refusal ends only a draft that is complete.
+                is_done = outcome is not None and not (outcome.code and one.draft.missing)
+                if is_done or one.draft.transaction.valid_until <= look.height:
+                    found.remove(one)
+                    self.remove(one.draft.id)
+        return found
 
     def remove(self, identifier: bytes) -> None:
-        (self._folder / f"{identifier.hex()}{_SUFFIX}").unlink(missing_ok=True)
-
-    def _drafts(self, height: int) -> Iterator[Path]:
-        """The files of those that can still settle; the others go."""
-        for path in self._folder.glob(f"*{_SUFFIX}"):
-            if Draft.load(path).transaction.valid_until > height:
-                yield path
-            else:
+        with self._changing:
+            for path in self._files(identifier):
                 path.unlink(missing_ok=True)
+
+    def _files(self, identifier: bytes = b"") -> list[Path]:
+        return sorted(self._folder.glob(f"{_ACCOUNT}/{identifier.hex() or '*'}.draft"))
+
+    def _is_full(self, proposer: bytes) -> bool:
+        owners = [path.parent.name for path in self._files()]
+        return len(owners) >= MOST_DRAFTS or owners.count(proposer.hex()) >= MOST_DRAFTS_EACH

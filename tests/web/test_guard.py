@@ -7,10 +7,11 @@ from urllib.parse import urlsplit
 import pytest
 
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
 from p2pledger.sync import Cluster
+from p2pledger.web.beside import folder_of
 from p2pledger.web.guard import MOST_BODY_BYTES, Reach
-from p2pledger.web.shelf import folder_of
-from tests.web.conftest import Web, served
+from tests.web.conftest import Web, bearer, keypair, served
 
 
 @pytest.mark.parametrize(
@@ -50,12 +51,12 @@ def test_what_is_not_there_is_a_problem_too(web: Web) -> None:
 
 
 def test_what_is_final_is_sent_once(web: Web) -> None:
+    web.reach(1)
     first, _ = web.ask("/api/v1/parties?at=1")
-    assert "immutable" in (first.getheader("Cache-Control") or "")
     again, body = web.ask("/api/v1/parties?at=1", If_None_Match=first.getheader("ETag") or "")
     assert (again.status, body) == (304, b"")
     newest, _ = web.ask("/api/v1/parties")
-    assert newest.getheader("Cache-Control") == "no-cache"
+    assert newest.getheader("Cache-Control") == "private, no-cache"
 
 
 def test_behind_a_proxy(cluster: Cluster) -> None:
@@ -84,3 +85,17 @@ def test_a_port_that_is_taken_is_named(cluster: Cluster) -> None:
         named = pytest.raises(InvalidInput, match=f"127.0.0.1:{port} cannot be listened on")
         with named, served(folder_of(cluster.directory), port=port):
             pass
+
+
+def test_beyond_this_machine_it_lets_in_whom_the_node_lets_in(cluster: Cluster) -> None:
+    with served(folder_of(cluster.directory), reach=Reach(members_only=True)) as web:
+        member, stranger = bearer(web, keypair(cluster, "broker-1")), bearer(web, Keypair.from_seed(bytes(32)), "CCDC")
+        assert web.get("parties", **member)["lines"]
+        for who in ({}, stranger):
+            for path in ("parties", "live", "drafts", "proofs/blocks/1", "views/readers"):
+                assert web.get(path, status=401, **who)["code"] == "no_member"
+            assert web.post("transactions", b"x", status=401, **who)["code"] == "no_member"
+
+
+def test_a_body_that_names_no_length_is_counted(web: Web) -> None:
+    assert web.post("transactions", iter([bytes(MOST_BODY_BYTES), b"x"]), status=413)["code"] == "too_large"

@@ -1,6 +1,7 @@
 """Events as they happen: each once, in order, for many readers, and for those who were away."""
 
 import json
+import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -12,6 +13,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from p2pledger.sync import Cluster
+from p2pledger.web import live
 from tests.web.conftest import CND, CNY, Web
 
 
@@ -87,15 +89,18 @@ def test_a_reader_who_takes_nothing_for_a_while_goes_on_where_he_was(cluster: Cl
 
 def test_a_hundred_readers_at_once(cluster: Cluster, web: Web) -> None:
     start = web.get("status")["at"]["height"]
+    all_there = threading.Barrier(101, timeout=60)
 
     def read(number: int) -> list[str]:
         with reading(web, f"?account=broker-{1 + number % 8}&after={start}") as events:
+            all_there.wait()
             return [event["id"] for event in until(events, start + 10) if event["event"] == "block"]
 
     with ThreadPoolExecutor(100) as readers:
         found = [readers.submit(read, number) for number in range(100)]
-        while web.get("status")["at"]["height"] < start + 10:
-            trade(cluster)
+        all_there.wait()
+        while trade(cluster) < start + 10:
+            pass
         told = [one.result() for one in found]
     assert all(one == told[0] for one in told)
     assert [int(one.partition("-")[0]) for one in told[0]] == list(range(start + 1, start + 11))
@@ -113,3 +118,10 @@ def test_a_hundred_readers_at_once(cluster: Cluster, web: Web) -> None:
 )
 def test_what_cannot_be_followed_is_told_by_status(web: Web, query: str, status: int, code: str) -> None:
     assert web.get(f"live{query}", status=status)["code"] == code
+
+
+def test_there_are_only_so_many_streams(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
+    with reading(web, "?after=0") as events:
+        next(events)
+        monkeypatch.setattr(live, "MOST_STREAMS", 1)
+        assert web.get("live", status=503)["code"] == "busy"

@@ -1,19 +1,21 @@
 """What the interface answers about a market, held against what was done there."""
 
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 
+from p2pledger.primitives.names import account_opened
 from p2pledger.sync import Cluster
-from tests.web.conftest import CND, CNY, Web
+from tests.web.conftest import CND, CNY, Web, keypair
+from tests.web.market import FUND
 
 
 @pytest.fixture(scope="module")
 def trade(cluster: Cluster, web: Web) -> Any:
     """50 bonds from broker-1 to broker-2 for 5,012.50; told when the interface knows of it."""
     done = cluster.ledger("broker-1").trade("broker-1", "broker-2", CND, 50, price=f"5012.50 {CNY}").check()
-    while web.get("status")["at"]["height"] < done.height:
-        pass
+    web.reach(done.height)
     return done
 
 
@@ -23,8 +25,8 @@ def held(positions: Any) -> dict[str, str]:
 
 def test_positions_at_any_height(web: Web, trade: Any) -> None:
     before, after = (web.get(f"parties/broker-1/positions?at={at}") for at in (trade.height - 1, trade.height))
-    assert held(before)[CND], held(before)[CNY] == ("1000000", "10000000.00")
-    assert held(after)[CND], held(after)[CNY] == ("999950", "10005012.50")
+    assert (held(before)[CND], held(before)[CNY]) == ("1000000", "10000000.00")
+    assert (held(after)[CND], held(after)[CNY]) == ("999950", "10005012.50")
     assert after["at"]["height"] == trade.height
     assert after["lines"][0]["account_name"] == "broker-1"
 
@@ -52,3 +54,30 @@ def test_a_transaction_in_words(web: Web, trade: Any) -> None:
 def test_what_is_unknown_is_told_with_what_is_near(web: Web, trade: Any) -> None:
     problem = web.get("parties/brokr-1/positions", status=404)
     assert (problem["code"], problem["hint"]) == ("unknown_account", "Did you mean broker-1?")
+    for wrong in ("CND100000018@CSDC", "CND100000017", "CND100000017@CSDX"):
+        assert CND.encode() in web.ask(f"/api/v1/instruments/{wrong}/holders")[1]
+
+
+def test_a_height_that_is_not_kept_is_answered_by_the_nearest(web: Web, trade: Any) -> None:
+    def height(at: str) -> int:
+        return web.get(f"instruments?at={at}")["at"]["height"]
+
+    assert height("1999-12-31") == height("1999-12-31T10:00+08:00") == 0
+    assert trade.height <= height("999999999") <= height("2999-01-01") < 1_000
+    assert height(web.get(f"blocks/{trade.height}")["block"]["time"]) == trade.height
+    assert web.get("instruments?at=yesterday", status=400)["code"] == "bad_at"
+
+
+def test_a_long_chinese_name_registers_and_is_found_by_its_part(cluster: Cluster, web: Web) -> None:
+    ledger = cluster.ledger("CSDC")
+    opening = ledger.draft("open", opener="CSDC", policy=f"1 of {keypair(cluster, 'CSDC').public_key.hex()}")
+    ledger.submit(ledger.sign(opening)).check()
+    [opened] = opening.transaction.operations
+    account = account_opened(opened.opener, opened.salt, opened.policy.values()).hex()
+    done = ledger.market.register_party(
+        sponsor="CSDC", party=account, name=FUND, lei="", country="CN", roles=["investor"]
+    )
+    web.reach(done.check().height)
+    [found] = web.get(f"search?text={quote('华泰柏瑞')}")["lines"]
+    assert (found["kind"], found["id"], found["title"]) == ("party", account, FUND)
+    assert web.get(f"parties/{quote(FUND)}")["account"] == account

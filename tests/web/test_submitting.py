@@ -1,28 +1,19 @@
 """What is handed in over HTTP: signed transactions, drafts that go from one signer to the next, and proofs."""
 
 import json
-from typing import Any
+from dataclasses import replace
 
 import pytest
 
 from p2pledger.api.drafts import Draft
 from p2pledger.cluster.consortium import load_genesis
-from p2pledger.cluster.keyfiles import KeyFile
+from p2pledger.cluster.development import development_parameters
 from p2pledger.ledger.finality import check_finality
 from p2pledger.ledger.holding_proof import check_holding
-from p2pledger.primitives.keys import Keypair
 from p2pledger.sync import Cluster
-from tests.web.conftest import CND, CNY, Web
-
-
-def keypair(cluster: Cluster, name: str) -> Keypair:
-    return KeyFile.load(cluster.directory / "keys" / f"{name}.json").keypair
-
-
-def post(web: Web, path: str, body: bytes = b"", status: int = 200) -> Any:
-    response, told = web.ask(f"/api/v1/{path}", "POST", body)
-    assert response.status == status, told
-    return json.loads(told)
+from p2pledger.web import tray
+from p2pledger.web.beside import folder_of
+from tests.web.conftest import CND, CNY, Web, bearer, keypair, served_apart
 
 
 def signed(cluster: Cluster, amount: str) -> bytes:
@@ -32,17 +23,15 @@ def signed(cluster: Cluster, amount: str) -> bytes:
 
 def test_a_signed_transaction_is_simulated_submitted_and_found(cluster: Cluster, web: Web) -> None:
     data = signed(cluster, "12.50")
-    assert post(web, "simulations", data)["state"] == "simulated"
-    done = post(web, "transactions", data)
+    assert web.post("simulations", data)["state"] == "simulated"
+    done = web.post("transactions", data)
     assert (done["state"], done["code"]) == ("final", "ok")
-    assert post(web, "transactions", data)["height"] == done["height"], "once more does no harm"
-    while web.get("status")["at"]["height"] < done["height"]:
-        pass
+    assert web.post("transactions", data)["height"] == done["height"], "once more does no harm"
     assert web.get(f"transactions/{done['id']}")["block"]["height"] == done["height"]
 
 
 def test_who_lacks_what_is_told(cluster: Cluster, web: Web) -> None:
-    done = post(web, "transactions", signed(cluster, "99000000.00"))
+    done = web.post("transactions", signed(cluster, "99000000.00"))
     assert (done["state"], done["code"], done["refused_operation"]) == ("final", "insufficient_free", 0)
     [line] = done["short"]
     assert (line["name"], line["needed"]) == ("broker-1", "99000000.00")
@@ -53,27 +42,68 @@ def test_a_draft_goes_from_one_signer_to_the_next(cluster: Cluster, web: Web) ->
         {"operation": "transfer", "fields": {"source": "broker-1", "target": "broker-2", "asset": CND, "amount": "5"}},
         {"operation": "transfer", "fields": {"source": "broker-2", "target": "broker-1", "asset": CNY, "amount": "50"}},
     ]
-    made = post(web, "drafts", json.dumps({"operations": legs}).encode())
+    body = json.dumps({"operations": legs}).encode()
+    for stranger in ({}, bearer(web, keypair(cluster, "broker-3"))):
+        assert web.post("drafts", body, status=403, **stranger)["code"] == "not_entitled"
+    made = web.post("drafts", body, **bearer(web, keypair(cluster, "broker-1")))
     assert [signer["account_name"] for signer in made["signers"]] == ["broker-1", "broker-2"]
     assert made["operations"][1]["fields"]["amount"] == "50.00"
     path = f"drafts/{made['id']}"
-    assert post(web, f"{path}/submission", status=400)["code"] == "unsigned"
+    assert web.post(f"{path}/submission", status=400)["code"] == "unsigned"
 
     # One signs in a page, by the message; the other on his machine, in the file.
     message = bytes.fromhex(made["message"])
     one, other = keypair(cluster, "broker-1"), keypair(cluster, "broker-2")
-    wrong = post(web, f"{path}/signatures?key={one.public_key.hex()}&signature={other.sign(message).hex()}", status=400)
+    wrong = web.post(f"{path}/signatures?key={one.public_key.hex()}&signature={other.sign(message).hex()}", status=400)
     assert wrong["code"] == "bad_signature"
-    told = post(web, f"{path}/signatures?key={one.public_key.hex()}&signature={one.sign(message).hex()}")
+    told = web.post(f"{path}/signatures?key={one.public_key.hex()}&signature={one.sign(message).hex()}")
     assert [signer["has_signed"] for signer in told["signers"]] == [True, False]
     assert [len(web.get(f"drafts?who={who}")["lines"]) for who in ("broker-1", "broker-2")] == [0, 1]
     _, file = web.ask(f"/api/v1/{path}/file")
-    told = post(web, "drafts", Draft.decode(file).sign(other).encode())
+    told = web.post("drafts", Draft.decode(file).sign(other).encode())
     assert (told["id"], told["is_complete"]) == (made["id"], True)
 
-    done = post(web, f"{path}/submission")
+    done = web.post(f"{path}/submission")
     assert (done["state"], done["code"]) == ("final", "ok")
     assert web.get(path, status=404)["code"] == "unknown_draft"
+
+
+def trade_of(cluster: Cluster, seller: str) -> Draft:
+    return cluster.ledger(seller).draft(
+        "trade", seller=seller, buyer="broker-6", security=CND, quantity=1, price=f"1 {CNY}"
+    )
+
+
+def test_the_ledger_says_who_has_to_sign_and_not_the_file(cluster: Cluster, web: Web) -> None:
+    true, own = trade_of(cluster, "broker-5"), keypair(cluster, "broker-5")
+    assert web.post("drafts", true.encode(), status=403)["code"] == "not_entitled"
+    wrong = Draft(true.transaction, dict.fromkeys(true.asked, true.asked[true.transaction.fee_payer])).sign(own)
+    assert not wrong.missing
+    told = web.post("drafts", wrong.encode())
+    assert [(one["account_name"], one["has_signed"]) for one in told["signers"]] == [
+        ("broker-5", True),
+        ("broker-6", False),
+    ]
+    path = f"drafts/{told['id']}"
+    for stranger in ({}, bearer(web, keypair(cluster, "broker-3"))):
+        web.post(path, status=403, method="DELETE", **stranger)
+    web.post(path, method="DELETE", **bearer(web, keypair(cluster, "broker-6")))
+    web.get(path, status=404)
+
+
+def test_one_party_cannot_fill_the_tray(cluster: Cluster, web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tray, "MOST_DRAFTS_EACH", 1)
+    first, second, other = (
+        trade_of(cluster, who).sign(keypair(cluster, who)) for who in ("broker-7", "broker-7", "broker-8")
+    )
+    web.post("drafts", first.encode())
+    assert web.post("drafts", second.encode(), status=429)["code"] == "too_many_drafts"
+    web.post("drafts", other.encode())
+    web.reach(cluster.ledger("broker-6").submit(first.sign(keypair(cluster, "broker-6"))).check().height)
+    web.post("drafts", second.encode())  # The first has settled by another way, and made room.
+    [file] = folder_of(cluster.directory).glob(f"drafts/*/{other.id.hex()}.draft")
+    file.write_bytes(b"damaged")
+    assert [line["id"] for line in web.get("drafts?who=broker-6")["lines"]] == [second.id.hex()]
 
 
 @pytest.mark.parametrize(
@@ -89,8 +119,8 @@ def test_a_draft_goes_from_one_signer_to_the_next(cluster: Cluster, web: Web) ->
         ("drafts", b"[" * 100_000, "malformed"),
     ],
 )
-def test_what_cannot_be_handed_in_is_told_why(web: Web, path: str, body: bytes, code: str) -> None:
-    assert post(web, path, body, status=400)["code"] == code
+def test_what_cannot_be_handed_in_is_told_why(cluster: Cluster, web: Web, path: str, body: bytes, code: str) -> None:
+    assert web.post(path, body, status=400, **bearer(web, keypair(cluster, "broker-1")))["code"] == code
 
 
 def test_proofs_hold_for_whoever_knows_the_genesis(cluster: Cluster, web: Web) -> None:
@@ -100,3 +130,22 @@ def test_proofs_hold_for_whoever_knows_the_genesis(cluster: Cluster, web: Web) -
     assert check_holding(data, genesis.hash).free == 1_000_000
     _, data = web.ask("/api/v1/proofs/blocks/2")
     assert check_finality(data, genesis.hash).header.height == 2
+
+
+def test_proofs_hold_in_later_epochs_and_after_a_restore() -> None:
+    short = replace(development_parameters("consortium", "simplex", 1), epoch_blocks=8)
+    with (
+        Cluster(1, seed=7, processes=False, index=True, parameters=short) as cluster,
+        served_apart(cluster.directory) as web,
+    ):
+        genesis, opened = load_genesis(cluster.directory), cluster.snapshot()
+        for units in (1, 2):
+            cluster.restore(opened)
+            ledger = cluster.ledger("broker-1")
+            done = [ledger.transfer("broker-1", "broker-2", CND, units).check() for _ in range(20)]
+            web.reach(done[-1].height)
+            response, data = web.ask(f"/api/v1/proofs/holdings/broker-3/{CND}")
+            assert response.status == 200, data
+            assert check_holding(data, genesis.hash).finality.header.epoch >= 2
+            assert check_finality(web.ask("/api/v1/proofs/blocks/19")[1], genesis.hash).header.epoch == 2
+            assert web.get(f"transactions/{done[-1].id.hex()}")["code"] == "ok"

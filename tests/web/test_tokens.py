@@ -1,17 +1,16 @@
 """Who reads what over HTTP: tokens by themselves, and in an open and a closed network."""
 
-import time
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 
-from p2pledger.cluster.keyfiles import KeyFile
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.sync import Cluster
 from p2pledger.web.tokens import LONGEST_MS, Token, read_token
-from tests.web.conftest import CNY, Web
+from tests.web.conftest import CND, CNY, Web, bearer, keypair
 
 KEY = Keypair.from_seed(bytes(32))
 NOW_MS = 1_800_000_000_000
@@ -70,19 +69,10 @@ def wait_for(web: Web, *, is_closed: bool) -> None:
 
 
 def test_in_a_closed_network_each_reads_what_concerns_him(cluster: Cluster, web: Web, closed: None) -> None:
-    def bearer(name: str, **other: Any) -> dict[str, str]:
-        [file] = cluster.directory.glob(f"keys/{name}.json")
-        keypair = KeyFile.load(file).keypair
-        until_ms = time.time_ns() // 1_000_000 + 60_000
-        network_id, node = bytes.fromhex(web.get("status")["network_id"]), web.get("status")["node"]
-        made = Token(network_id, keypair.public_key, name, node, until_ms)
-        return {"Authorization": f"Bearer {made.signed(keypair)}"}
-
-    one, other, bank = bearer("broker-1"), bearer("broker-2"), bearer("ICBC")
+    one, other, bank = (bearer(web, keypair(cluster, name), name) for name in ("broker-1", "broker-2", "ICBC"))
     done = cluster.ledger("broker-1").transfer("broker-1", "broker-3", CNY, 5).check()
-    while web.get("status")["at"]["height"] < done.height:
-        pass
-    for resource in ("positions", "tasks", "events", "contracts"):
+    web.reach(done.height)
+    for resource in ("positions", "tasks", "events", "contracts", "income", "ladder"):
         path = f"parties/broker-1/{resource}"
         assert web.get(path, **one)["at"]
         for stranger in ({}, other):
@@ -98,3 +88,37 @@ def test_in_a_closed_network_each_reads_what_concerns_him(cluster: Cluster, web:
     told = [len(web.get(f"blocks/{done.height}/transactions", **who)["lines"]) for who in (one, other, {})]
     assert told == [1, 0, 0]
     assert web.get("search?text=broker-1")["lines"], "parties are known to all"
+    for path in ("parties/broker-1/statement?first=2020-01-01", f"proofs/holdings/broker-1/{CNY}"):
+        assert [web.ask(f"/api/v1/{path}", **who)[0].status for who in (one, other, {})] == [200, 403, 403]
+    web.reach(cluster.ledger("broker-1").trade("broker-1", "broker-3", CND, 1, price=f"1 {CNY}").check().height)
+    for path in ("trades", "reports/transactions"):
+        assert [len(web.get(path, **who)["lines"]) for who in (one, other, {})] == [1, 0, 0]
+    assert web.get(f"instruments/{CNY}/concentration", status=403, **one)
+
+
+def test_nothing_tells_strangers_of_a_trade_or_a_draft(cluster: Cluster, web: Web, closed: None) -> None:
+    ledger, day = cluster.ledger("broker-1"), str(datetime.now(UTC).date() + timedelta(days=2))
+    legs = [f"broker-1,broker-3,{CND},5", f"broker-3,broker-1,{CNY},500"]
+    terms = {"origin": "party", "reference": "SECRET-1", "trade_day": day, "settle_day": day, "tolerance": 0}
+    web.reach(
+        ledger.market.instruct(by="broker-1", counterparty="broker-3", leg_count=2, legs=legs, **terms).check().height
+    )
+    draft = ledger.draft("instruct", by="broker-1", counterparty="broker-3", leg_count=2, legs=legs, **terms)
+    web.post("drafts", draft.sign(keypair(cluster, "broker-1")).encode())
+    one, other = (bearer(web, keypair(cluster, name), name) for name in ("broker-1", "broker-2"))
+    for path in (
+        "instructions",
+        "instructions/SECRET-2",
+        "exceptions",
+        "exceptions?party=broker-1",
+        "search?text=SECRET-1",
+        "search?text=SECRET-2",
+        "drafts",
+        f"drafts/{draft.id.hex()}",
+        f"drafts/{draft.id.hex()}/file",
+    ):
+        assert [b"SECRET-1" in web.ask(f"/api/v1/{path}", **who)[1] for who in (one, other, {})] == [
+            True,
+            False,
+            False,
+        ], path

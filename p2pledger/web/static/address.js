@@ -40,8 +40,13 @@ function query(parameters, changes) {
   return text ? `?${text}` : "./";
 }
 
-/** Goes to an address without loading the shell again. */
-export function go(target) {
-  history.pushState(null, "", target);
+/** Shows this page anew. */
+export function reload() {
   dispatchEvent(new Event("navigate"));
+}
+
+/** Goes to an address without loading the shell again. With `replace`, "back" does not return to this page. */
+export function go(target, { replace = false } = {}) {
+  history[replace ? "replaceState" : "pushState"](null, "", target);
+  reload();
 }

@@ -43,15 +43,16 @@ export async function get(path, parameters) {
 }
 
 /** A file, such as a proof. */
-export async function getBytes(path, parameters) {
-  return new Uint8Array(await (await answer(path, parameters)).arrayBuffer());
+export async function getBytes(path) {
+  return new Uint8Array(await (await answer(path, { at: "" })).arrayBuffer());
 }
 
-export async function post(path, body) {
-  const isBytes = body instanceof Uint8Array;
-  const type = isBytes ? "application/octet-stream" : "application/json";
-  const options = { method: "POST", headers: { "Content-Type": type }, body: isBytes ? body : JSON.stringify(body) };
-  return (await answer(path, { at: "" }, options)).json();
+/** The bytes of an answer that has no end. */
+export const stream = async (path, signal) => (await answer(path, { at: "" }, { signal, cache: "no-store" })).body;
+
+/** Changes something; `body` is a file. */
+export async function send(method, path, parameters = {}, body = null) {
+  return (await answer(path, { ...parameters, at: "" }, { method, body })).json();
 }
 
 /** One part of a path. */

@@ -1,9 +1,10 @@
-// The frame around all pages: it shows the page that the address names, and the newest block as it comes.
+// The frame around all pages: it shows the page that the address names.
 
 import { address, at, go, here, place } from "./address.js";
-import { setToken, token } from "./api.js";
+import { get, token } from "./api.js";
 import { h, show } from "./dom.js";
-import { failure, heading } from "./parts.js";
+import { signOut, signer } from "./keys.js";
+import { failure, heading, signInForm } from "./parts.js";
 import { language, languages, loadWords, number, t, time, timeZone } from "./words.js";
 
 /** Page -> the file that shows it. Several pages about one subject share a file. */
@@ -14,6 +15,12 @@ const PAGES = {
   members: "member",
   instruction: "instruction",
   instructions: "instructions",
+  exceptions: "instructions",
+  draft: "drafts",
+  drafts: "drafts",
+  statement: "statement",
+  trades: "reports",
+  reports: "reports",
   transaction: "transaction",
   instrument: "instrument",
   instruments: "instrument",
@@ -26,7 +33,7 @@ const PAGES = {
   network: "network",
   proofs: "proofs",
 };
-const MENU = ["overview", "members", "instructions", "instruments", "contracts", "orders", "blocks", "network", "proofs"];
+const MENU = ["overview", "members", "trades", "instructions", "exceptions", "drafts", "instruments", "contracts", "orders", "reports", "blocks", "network", "proofs"];
 
 const main = h("main", { id: "main" });
 let leave = new AbortController();
@@ -39,12 +46,13 @@ async function navigate({ isFirst = false } = {}) {
   document.body.append(progress);
   main.setAttribute("aria-busy", "true");
   await loadWords(place().parameters.get("lang"));
-  drawFrame();
+  const status = at() || token() ? await get("status").catch(() => null) : null;
+  if (!signal.aborted) drawFrame(status);
   if (!main.firstChild) show(main, h("p", { class: "empty" }, t("loading")));
   const { page, id, parameters } = place();
   let shown;
   try {
-    if (!(page in PAGES)) throw Object.assign(new Error(t("problem.no_page.detail", { page })), { code: "no_page" });
+    if (!Object.hasOwn(PAGES, page)) throw Object.assign(new Error(t("problem.no_page.detail", { page })), { code: "no_page" });
     const module = await import(`./pages/${PAGES[page]}.js`);
     shown = await module.default({ page, id, parameters, signal });
   } catch (error) {
@@ -66,21 +74,33 @@ async function navigate({ isFirst = false } = {}) {
 
 const frame = h("div", { class: "frame" });
 const footer = h("footer");
+const skip = h("a", { class: "skip visually-hidden", href: "#main", onclick: (event) => { event.preventDefault(); main.querySelector("h1")?.focus(); } });
 
-function drawFrame() {
+/** `status` says who reads, and which block answers for the past; null where that is not asked or not known. */
+function drawFrame(status) {
   const { page, parameters } = place();
-  const current = { member: "members", instruction: "instructions", instrument: "instruments", contract: "contracts", order: "orders", block: "blocks", transaction: "blocks" }[page] ?? page;
+  const current = { member: "members", statement: "members", draft: "drafts", instruction: "instructions", instrument: "instruments", contract: "contracts", order: "orders", block: "blocks", transaction: "blocks" }[page] ?? page;
   show(frame,
     h("header", { class: "masthead" },
       h("a", { class: "brand", href: address("overview") }, h("img", { src: "icon.svg", alt: "p2pledger" }), h("span", {}, "p2pledger")),
       searchForm(parameters.get("search")),
-      h("div", { class: "switches" }, momentSwitch(), languageSwitch(), themeSwitch())),
+      h("div", { class: "live", role: "status" }, h("span", { class: "on" }, t("live.on")), h("span", { class: "lost" }, t("live.lost"))),
+      h("div", { class: "switches" }, momentSwitch(), languageSwitch(), themeSwitch(), readerSwitch(status))),
     h("nav", { class: "pages", "aria-label": t("menu") },
       MENU.map((name) => h("a", { href: address(name), "aria-current": name === current && "page" }, t(`menu.${name}`)))),
     at() && h("div", { class: "past", role: "status" },
-      h("p", {}, t("past.shown", { at: at() }), " ", h("a", { href: here({ at: null }) }, t("past.leave")))));
-  show(footer, h("span", {}, t("footer.times", { zone: timeZone() })), h("a", { href: "api/v1/openapi.json" }, t("footer.api")),
-    token() && h("button", { type: "button", onclick: () => { setToken(""); navigate(); } }, t("token.forget")));
+      h("p", {}, status && [t("past.shown", { height: number(status.at.height) }), " (", time(status.at.time), ") "], h("a", { href: here({ at: null }) }, t("past.leave")))));
+  show(footer, h("span", {}, t("footer.times", { zone: timeZone() })), h("a", { href: "api/v1/openapi.json" }, t("footer.api")));
+  show(skip, t("skip"));
+}
+
+function readerSwitch(status) {
+  const name = signer()?.name || status?.reader;
+  return h("details", { class: "menu" },
+    h("summary", {}, token() ? h("bdi", {}, name || t("token")) : t("sign_in")),
+    token() ? h("form", {},
+      name && h("a", { href: address("member", name) }, t("desk.title", { party: name })),
+      h("button", { type: "button", onclick: () => { signOut(); navigate(); } }, t("sign_out"))) : signInForm());
 }
 
 function searchForm(asked) {
@@ -100,8 +120,8 @@ function momentSwitch() {
     const { height, moment } = Object.fromEntries(new FormData(event.currentTarget));
     go(here({ at: height || (moment && new Date(moment).toISOString()) }));
   };
-  return h("details", { class: "moment" },
-    h("summary", {}, t("as_of"), " ", at() ? (/^\d+$/.test(at()) ? number(at()) : time(at(), { seconds: false })) : t("now")),
+  return h("details", { class: "menu" },
+    h("summary", {}, t("as_of"), " ", at() ? (at().includes(":") && Date.parse(at()) ? time(at(), { seconds: false }) : at()) : t("now")),
     h("form", { onsubmit: submit },
       h("label", {}, t("past.moment"), h("input", { type: "datetime-local", name: "moment", step: 1 })),
       h("label", {}, t("past.height"), h("input", { type: "number", name: "height", min: 0, inputmode: "numeric" })),
@@ -127,6 +147,7 @@ function themeSwitch() {
 document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "system";
 
 document.addEventListener("click", (event) => {
+  for (const menu of document.querySelectorAll(".menu[open]")) menu.open = menu.contains(event.target);
   const anchor = event.target.closest("a[href]");
   const isPlain = event.button === 0 && !event.ctrlKey && !event.metaKey && !event.shiftKey && !event.altKey;
   const target = anchor?.getAttribute("href") ?? "";
@@ -142,12 +163,15 @@ document.addEventListener("keydown", (event) => {
     event.preventDefault();
     document.querySelector(".search input").select();
   }
-  if (event.key === "Escape") document.querySelector(".moment[open]")?.removeAttribute("open");
+  if (event.key === "Escape") {
+    document.querySelector(".menu[open] summary")?.focus();
+    document.querySelector(".menu[open]")?.removeAttribute("open");
+  }
 });
 
 addEventListener("navigate", () => navigate());
 addEventListener("popstate", () => navigate());
 
 await loadWords(place().parameters.get("lang"));
-document.body.append(h("a", { class: "skip visually-hidden", href: "#main" }, t("skip")), frame, main, footer);
+document.body.append(skip, frame, main, footer);
 await navigate({ isFirst: true });

@@ -33,3 +33,13 @@ export function show(element, ...children) {
   element.replaceChildren(...nodesOf(children));
   return element;
 }
+
+/** The same for what changes by itself: nothing is touched where all is as it was, and the keyboard keeps its place. */
+export function renew(element, ...children) {
+  const fresh = show(element.cloneNode(), children);
+  if (fresh.isEqualNode(element)) return;
+  const stops = () => [...element.querySelectorAll("a, button")];
+  const place = stops().indexOf(document.activeElement);
+  element.replaceChildren(...fresh.childNodes);
+  if (place >= 0) (stops()[place] ?? stops().at(-1))?.focus({ preventScroll: true });
+}

@@ -14,7 +14,7 @@ export const short = (hex) => h("code", { title: hex }, hex.slice(0, 12));
 /** A party or an account. Records name it in a field, and call it in another: `account(line, "giver")`. */
 export function account(record, field = "account") {
   const [id, name] = [record[field], record[`${field}_name`]];
-  return id ? link(address("member", name || id), name ? text(name) : short(id)) : "–";
+  return id ? link(address("member", /^\.*$/.test(name ?? "") ? id : name), name ? text(name) : short(id)) : "–";
 }
 
 export const asset = (name) => (name ? link(address("instrument", name), name) : "–");

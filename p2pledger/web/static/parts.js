@@ -1,7 +1,10 @@
 // The few parts of which all pages are made. They look and behave alike wherever they stand.
 
+import { go, here, reload } from "./address.js";
 import { get, setToken } from "./api.js";
-import { h, show } from "./dom.js";
+import { h, renew, show } from "./dom.js";
+import { canSign, signIn, signOut } from "./keys.js";
+import { keepFresh } from "./live.js";
 import { number, said, t } from "./words.js";
 
 /** The head of a page: what kind of thing it is about, its name, and its state in a word. */
@@ -12,17 +15,42 @@ export function heading(kind, title, ...beside) {
     beside.length ? h("div", { class: "beside" }, beside) : null);
 }
 
-/** A part of a page that is read on its own: where that fails, the rest of the page stands, and one can try again. */
-export async function section(title, load, view, { wide = false } = {}) {
-  const body = h("div", {});
+const PATIENCE_MS = 1000;
+
+/** What an answer says, whichever block it is of. */
+const gist = (answer) => JSON.stringify(answer, (name, value) => (name === "at" ? undefined : name === "next" ? Boolean(value) : value));
+
+/** An element that shows an answer, and the newer ones that differ from it, until `signal` ends that. */
+export function following(signal, load, view, answer) {
+  const body = h("div", {}, view(answer));
+  let shown = gist(answer);
+  keepFresh(signal, async () => {
+    const fresh = await load();
+    // A table that its reader has sorted or unfolded stays as he has it.
+    if (gist(fresh) === shown || body.querySelector("[aria-sort], [data-unfolded]")) return;
+    shown = gist(fresh);
+    renew(body, view(fresh));
+  });
+  return body;
+}
+
+/**
+ * A part of a page that is read on its own: where that fails or takes long, the rest of the page stands.
+ *
+ * live  a signal: until it ends, the part follows the ledger
+ */
+export async function section(title, load, view, { wide = false, live = null } = {}) {
+  const body = h("div", { "aria-busy": "true" }, empty(t("loading")));
   const fill = async () => {
     try {
-      show(body, await view(await load()));
+      const answer = await load();
+      show(body, live ? following(live, load, view, answer) : view(answer));
     } catch (error) {
       show(body, failure(error, fill));
     }
+    body.removeAttribute("aria-busy");
   };
-  await fill();
+  await Promise.race([fill(), new Promise((done) => setTimeout(done, PATIENCE_MS))]);
   return block(title, body, { wide });
 }
 
@@ -37,28 +65,66 @@ export function failure(error, again = null) {
     h("p", {}, mark("bad", said("problem", error.code ?? "page"))),
     error.message && h("p", {}, h("bdi", {}, error.message)),
     error.hint && h("p", {}, h("bdi", {}, error.hint)),
-    NEEDS_TOKEN.has(error.code) && tokenForm(),
-    again && h("button", { type: "button", onclick: again }, t("again")));
+    NEEDS_TOKEN.has(error.code) ? signInForm() : again && h("button", { type: "button", onclick: again }, t("again")));
 }
 
-const NEEDS_TOKEN = new Set(["not_entitled", "bad_token", "late_token", "foreign_token"]);
+const NEEDS_TOKEN = new Set(["not_entitled", "no_member", "bad_token", "late_token", "foreign_token"]);
 
-function tokenForm() {
+/** A listener that does some work, once at a time. `result` shows what the work gives, or why it failed. */
+export const acting = (result, work) => async ({ currentTarget: control }) => {
+  if (control.ariaDisabled) return;
+  control.ariaDisabled = "true";
+  try {
+    show(result, await work(control));
+  } catch (error) {
+    show(result, failure(error));
+  }
+  control.ariaDisabled = null;
+  if (control.type === "file") control.value = "";
+};
+
+export function keyChooser() {
+  const result = h("div", {});
+  const chosen = acting(result, async ({ files: [file] }) => file && signIn(file).then(reload));
+  return [h("label", {}, t("key.file"), h("input", { type: "file", name: "key", onchange: chosen })), h("small", {}, t("key.stays")), result];
+}
+
+export function signInForm() {
   const submit = (event) => {
     event.preventDefault();
-    setToken(new FormData(event.currentTarget).get("token"));
-    dispatchEvent(new Event("navigate"));
+    signOut();
+    setToken(event.currentTarget.elements.token.value);
+    reload();
   };
   return h("form", { class: "fields", onsubmit: submit },
-    h("label", {}, t("token"), h("input", { name: "token", autocomplete: "off", spellcheck: "false" })),
+    canSign() && keyChooser(),
+    h("label", {}, t("token"), h("input", { name: "token", pattern: "\\s*[\\w\\-]+\\s*", autocomplete: "off", spellcheck: "false" })),
     h("small", {}, t("token.make"), " ", h("code", {}, "p2pledger web token --as NAME")),
     h("button", {}, t("token.use")));
+}
+
+/** Hands bytes to the browser as a download. */
+export function save(data, name) {
+  const file = URL.createObjectURL(new Blob([data]));
+  h("a", { href: file, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(file), 60_000);
+}
+
+/** Shows this page for other days: `{first, last}`. */
+export function dayChooser(days) {
+  const submit = (event) => {
+    event.preventDefault();
+    go(here(Object.fromEntries(new FormData(event.currentTarget))));
+  };
+  return h("form", { class: "filter", onsubmit: submit },
+    Object.entries(days).map(([name, value]) => h("label", {}, t(`days.${name}`), h("input", { type: "date", name, value }))),
+    h("button", {}, t("days.show")));
 }
 
 /** Nothing is there: which is good, or what can be done about it. */
 export const empty = (sentence, ...next) => h("p", { class: "empty" }, sentence, next.length ? [" ", next] : null);
 
-const SIGNS = { good: "✓", bad: "✕", wait: "◷", warn: "!", plain: "·" };
+const SIGNS = { good: "✓", bad: "✕", wait: "…", warn: "!", plain: "·" };
 
 /** A state in a word, with a sign before it, since not everybody sees the colour. */
 export const mark = (kind, word) =>
@@ -91,7 +157,7 @@ export const figures = (items) =>
  * columns  [{head, cell: (row) => node, by: (row) => what to sort by, number: true}]
  * more     reads the next page: () => {rows, more}; null where this is all
  */
-export function table({ caption, columns, rows, more = null }) {
+export function table({ caption, columns, rows, more = null, sorts = true }) {
   let [shown, sorted, down] = [[...rows], null, false];
   const body = h("tbody", { role: "rowgroup" });
   const foot = h("div", { class: "more" });
@@ -104,7 +170,7 @@ export function table({ caption, columns, rows, more = null }) {
 
   const heads = columns.map((column) =>
     h("th", { role: "columnheader", scope: "col", class: column.number ? "number" : null },
-      column.by ? h("button", { type: "button", onclick: () => sort(column) }, column.head) : column.head));
+      sorts && column.by && rows.length > 1 ? h("button", { type: "button", onclick: () => sort(column) }, column.head) : column.head));
 
   function sort(column) {
     [sorted, down] = [column, sorted === column ? !down : Boolean(column.number)];
@@ -130,6 +196,7 @@ export function table({ caption, columns, rows, more = null }) {
       const page = await more();
       shown = shown.concat(page.rows);
       more = page.more;
+      body.dataset.unfolded = "";
       draw();
       foot.querySelector("button")?.focus();
     } catch (error) {

@@ -2,8 +2,10 @@
 // its title.
 
 import { h, svg } from "./dom.js";
+import { language } from "./words.js";
 
 const WIDTH = 600;
+const HEIGHT = 120;
 
 /** Parts of a whole, each as a bar: `[{name, share, note}]`, with shares from 0 to 1. */
 export const shares = (title, items) =>
@@ -16,18 +18,49 @@ export const shares = (title, items) =>
           svg("rect", { class: "bar", width: Math.max(share * 100, share ? 0.4 : 0), height: 1 })),
         h("span", { class: "note" }, note))));
 
-/** Values over time, oldest first, as bars from a line of zero: `[{label, value}]`; pointed at, a bar says its label. */
-export function columns(title, items, { height = 120 } = {}) {
-  const most = Math.max(...items.map((item) => item.value), 0);
-  const least = Math.min(...items.map((item) => item.value), 0);
-  const scale = (height - 2) / (most - least || 1);
-  const zero = 1 + most * scale;
+/** The next round number, away from zero. */
+function rounded(value) {
+  const power = 10 ** Math.floor(Math.log10(Math.abs(value) || 1));
+  return Math.sign(value) * power * [1, 1.2, 1.5, 2, 3, 4, 5, 6, 8, 10].find((each) => each * power >= Math.abs(value));
+}
+
+/** Values over time, oldest first, as bars from a line of zero: `[{value, name, label}]`. Names stand at the axis; pointed at, a bar says its label. */
+export function columns(title, items) {
+  const values = items.map((item) => item.value);
+  const [most, least] = [rounded(Math.max(...values, 0)), rounded(Math.min(...values, 0))];
+  const scale = HEIGHT / (most - least || 1);
+  const zero = least ? most * scale : HEIGHT;
   const step = WIDTH / Math.max(items.length, 1);
-  return svg("svg", { class: "columns", viewBox: `0 0 ${WIDTH} ${height}`, preserveAspectRatio: "none", role: "img", "aria-label": title },
-    items.map(({ label, value }, place) => {
-      const size = Math.abs(value) * scale;
-      const bar = { x: place * step + step * 0.1, width: step * 0.8, y: value < 0 ? zero : zero - size, height: Math.max(size, value ? 1 : 0) };
-      return svg("rect", { class: value < 0 ? "out" : "in", ...bar }, svg("title", {}, label));
+  const width = Math.min(step * 0.72, WIDTH / 16);
+  const compact = new Intl.NumberFormat(language(), { notation: "compact" });
+  const isFew = items.length <= 8;
+  return h("figure", { class: "plot" },
+    h("figcaption", {}, title),
+    h("div", { class: "values", "aria-hidden": "true" }, [most, least].map((value) => h("span", {}, compact.format(value)))),
+    svg("svg", { class: "columns", viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
+      [0, HEIGHT / 2, HEIGHT].map((y) => svg("line", { class: "grid", x1: 0, x2: WIDTH, y1: y, y2: y })),
+      items.map(({ label, value }, place) => {
+        const height = Math.max(Math.abs(value) * scale, value ? 1.5 : 0);
+        return svg("rect", { class: value < 0 ? "out" : "in", x: (place + 0.5) * step - width / 2, width, y: value < 0 ? zero : zero - height, height }, svg("title", {}, label));
+      }),
+      svg("line", { x1: 0, x2: WIDTH, y1: zero, y2: zero })),
+    h("div", { class: isFew ? "names each" : "names", "aria-hidden": "true" }, (isFew ? items : [items[0], items.at(-1)]).map((item) => h("span", {}, item.name))));
+}
+
+/** One node, and a line to it from each of the others: `[{name, label}]`. A line without a label is dashed. */
+export function links(title, own, others) {
+  const height = Math.max(others.length, 1) * 56;
+  const node = (kind, x, y, name) => svg("g", { class: kind },
+    svg("rect", { x: x - 52, y: y - 17, width: 104, height: 34, rx: 8 }),
+    svg("text", { x, y: y + 4.5 }, name.length > 11 ? `${name.slice(0, 10)}…` : name));
+  return svg("svg", { class: "links", viewBox: `0 0 400 ${height}`, role: "img", "aria-label": title },
+    others.map(({ name, label }, place) => {
+      const y = 28 + 56 * place;
+      return [
+        svg("path", { class: label ? null : "silent", d: `M105 ${y}H185C250 ${y} 230 ${height / 2} 295 ${height / 2}` }),
+        svg("text", { x: 150, y: y - 7 }, label ?? "?"),
+        node("other", 53, y, name),
+      ];
     }),
-    svg("line", { x1: 0, x2: WIDTH, y1: zero, y2: zero }));
+    node("own", 347, height / 2, own));
 }

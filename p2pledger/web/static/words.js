@@ -12,7 +12,7 @@ export const language = () => document.documentElement.lang;
 /** The language in the address, else the one that was chosen before, else that of the browser, else English. */
 export async function loadWords(wanted) {
   const candidates = [wanted, localStorage.getItem("language"), navigator.language.slice(0, 2), "en"];
-  const found = candidates.find((each) => each in LANGUAGES);
+  const found = candidates.find((each) => Object.hasOwn(LANGUAGES, each));
   if (found !== language() || !Object.keys(words).length) {
     words = await (await fetch(`words/${found}.json`)).json();
     document.documentElement.lang = found;
@@ -43,11 +43,11 @@ const two = (count) => String(count).padStart(2, "0");
 const dayOf = (moment) => `${moment.getFullYear()}-${two(moment.getMonth() + 1)}-${two(moment.getDate())}`;
 
 /** A moment in the time zone of who reads; pointed at, it is told in UTC. */
-export function time(text, { seconds = true } = {}) {
+export function time(text, { seconds = true, exact = false } = {}) {
   if (!text) return "–";
   const moment = new Date(text);
   const clock = `${two(moment.getHours())}:${two(moment.getMinutes())}${seconds ? `:${two(moment.getSeconds())}` : ""}`;
-  return h("time", { datetime: text, title: `${text.replace("T", " ").replace(/(\.000)?Z$/, "")} UTC` }, `${dayOf(moment)} ${clock}`);
+  return h("time", { datetime: text, title: `${text.replace("T", " ").replace(/(\.000)?Z$/, "")} UTC` }, `${dayOf(moment)} ${clock}${exact ? moment.toISOString().slice(-5, -1) : ""}`);
 }
 
 /** How long something took or will take, in the greatest units that say something. */

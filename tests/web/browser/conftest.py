@@ -1,6 +1,8 @@
-"""One market with something of everything, its interface, and a browser that looks at it."""
+"""A browser that looks at the market. P2PLEDGER_SCREENSHOTS names a folder for pictures of all pages."""
 
+import base64
 import json
+import os
 import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -10,16 +12,12 @@ from typing import Any
 import pytest
 from selenium import webdriver
 from selenium.webdriver.common.action_chains import ActionChains
+from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.wait import WebDriverWait
 
-from p2pledger.sync import Cluster
-from p2pledger.web.guard import Reach
-from p2pledger.web.shelf import folder_of
-from tests.web.browser.market import MEMBERS, play
-from tests.web.conftest import Web, served
+from tests.web.conftest import NAME
 
 PATIENCE_S = 60
-PREFIX = "/behind/a/prefix"
 
 
 @dataclass
@@ -33,9 +31,37 @@ class Page:
         self.driver.get(f"{self.address}/{query}")
         self.wait()
 
+    def go(self, query: str) -> None:
+        """As a link does: the scripts are not loaded again."""
+        self.run("history.pushState(null, '', arguments[0]); dispatchEvent(new Event('navigate'))", query or "./")
+        self.wait()
+
+    def sees(self, words: str) -> None:
+        self.until("return document.querySelector('main:not([aria-busy])')?.innerText.includes(arguments[0])", words)
+
+    def choose(self, selector: str, file: Path) -> None:
+        self.driver.find_element("css selector", selector).send_keys(str(file))
+
+    def use(self, words: str) -> None:
+        """Goes by Tab to the link or button that says this, and presses Enter."""
+        for _ in range(60):
+            if self.run("return document.activeElement.innerText") == words:
+                self.press(Keys.ENTER)
+                return
+            self.press(Keys.TAB)
+        raise AssertionError(f"the keyboard does not reach {words!r}")
+
+    def picture(self, name: str) -> None:
+        if folder := os.environ.get("P2PLEDGER_SCREENSHOTS"):
+            size = self.driver.execute_cdp_cmd("Page.getLayoutMetrics", {})["cssContentSize"]
+            whole = {"captureBeyondViewport": True, "clip": {**size, "scale": 1}}
+            data = self.driver.execute_cdp_cmd("Page.captureScreenshot", whole)["data"]
+            Path(folder).mkdir(parents=True, exist_ok=True)
+            Path(folder, f"{name}.png").write_bytes(base64.b64decode(data))
+
     def wait(self) -> None:
         """Until the page that the address names is there."""
-        self.until("return document.querySelector('main:not([aria-busy]) h1')")
+        self.until("return document.querySelector('main h1') && !document.querySelector('[aria-busy]')")
 
     def until(self, script: str, *arguments: Any) -> Any:
         """What a script gives as soon as that is true."""
@@ -68,24 +94,7 @@ class Page:
         return list(self.driver.get_log(kind))
 
 
-@pytest.fixture(scope="session")
-def market() -> Iterator[Cluster]:
-    with Cluster(validators=1, seed=7, processes=False, index=True, members=MEMBERS) as cluster:
-        play(cluster)
-        yield cluster
-
-
-@pytest.fixture(scope="session")
-def explorer(market: Cluster) -> Iterator[Web]:
-    with served(folder_of(Path(market.directory)), reach=Reach.of((), PREFIX, ())) as web:
-        height = market.ledger("broker-1").transfer("broker-1", "broker-2", "CNY@ICBC", "1").check().height
-        while web.get("status")["at"]["height"] < height:
-            pass
-        yield web
-
-
-@pytest.fixture(scope="session")
-def window(explorer: Web) -> Iterator[Page]:
+def chromium() -> webdriver.Chrome:
     """Chromium from Debian's packages. It resolves no name, and finds nothing but this machine."""
     browser, driver = shutil.which("chromium"), shutil.which("chromedriver")
     if browser is None or driver is None:
@@ -101,14 +110,17 @@ def window(explorer: Web) -> Iterator[Page]:
         "--disable-background-networking",
         "--disable-component-update",
         "--no-first-run",
-        "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+        "--no-proxy-server",
+        f"--host-resolver-rules=MAP {NAME} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     ):
         options.add_argument(argument)
-    running = webdriver.Chrome(options, webdriver.ChromeService(driver))
-    try:
-        yield Page(running, explorer.address)
-    finally:
-        running.quit()
+    return webdriver.Chrome(options, webdriver.ChromeService(driver))
+
+
+@pytest.fixture(scope="session")
+def window(request: pytest.FixtureRequest) -> Iterator[Page]:
+    with chromium() as running:  # First, so that no market is played where there is no browser.
+        yield Page(running, request.getfixturevalue("explorer").address)
 
 
 @pytest.fixture
@@ -118,9 +130,13 @@ def page(window: Page) -> Iterator[Page]:
     window.emulate(prefers_color_scheme="light")
     yield window
     faults = [entry["message"] for entry in window.logged("browser") if entry["level"] == "SEVERE"]
-    window.run("localStorage.clear()")
+    window.run("localStorage.clear(); sessionStorage.clear()")
     requests = [json.loads(entry["message"])["message"] for entry in window.logged("performance")]
     asked = {each["params"]["request"]["url"] for each in requests if each["method"] == "Network.requestWillBeSent"}
     assert asked
-    assert [url for url in asked if not url.startswith((window.address, "blob:", "data:"))] == []
+    assert [
+        url
+        for url in asked
+        if not url.startswith((window.address, window.address.replace("127.0.0.1", NAME), "blob:", "data:"))
+    ] == []
     assert faults == []

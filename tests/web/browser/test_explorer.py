@@ -1,60 +1,51 @@
 """The pages of the explorer, in a browser, over a market that was played."""
 
+import re
+
 import pytest
 from selenium.webdriver.common.keys import Keys
 
 from p2pledger.sync import Cluster
+from p2pledger.web.app import STATIC
 from tests.web.browser.conftest import Page
-from tests.web.browser.market import BOND, CASH, FUND, MARKUP, SHARE
-from tests.web.conftest import Web
+from tests.web.market import BOND, CASH, FUND, MARKUP, SHARE
 
 PAGES = (
     "",
     "?members",
     "?member=broker-1",
     "?instructions",
-    "?instructions=all",
+    "?exceptions",
+    "?drafts",
+    "?trades",
+    "?reports",
+    "?instruction=SETTLED-1",
+    "?statement=broker-1&first=2020-01-01",
     "?instruments",
     f"?instrument={BOND}",
     "?contracts=broker-1",
     "?orders",
     "?blocks",
     "?network",
-    "?proofs",
+    "?proofs&block=5",
     "?search=broker",
 )
-
-
-@pytest.fixture(scope="module")
-def objects(explorer: Web) -> dict[str, str]:
-    """The pages of things that are named by their identifiers."""
-    [short, _] = explorer.get("instructions?reference=SHORT-1&by=broker-3")["lines"] * 2
-    [contract] = explorer.get("parties/broker-1/contracts")["lines"]
-    [order] = explorer.get("orders")["lines"]
-    sales = explorer.get(f"parties/broker-1/events?asset={BOND}")["lines"]
-    trade = next(event for event in sales if event["change"] == "-100")
-    return {
-        "block": str(trade["height"]),
-        "instruction": short["line"]["id"],
-        "contract": contract["contract"],
-        "order": order["line"]["id"],
-        "transaction": trade["transaction"],
-    }
 
 
 @pytest.mark.parametrize(
     ("query", "words"),
     [
-        ("", ["Overview", "Instructions that fail 1", "Orders of authority that stand 1", FUND]),
+        ("", ["Overview", "Instructions that fail ✕ 1", "Orders of authority that stand ! 1", FUND]),
         ("?members", ["broker-1", "regulator", FUND]),
         ("?member=broker-3", ["Cover what is missing", "LACK broker-3 lacks 500,000", "10,000,000.00"]),
-        ("?instructions", ["SHORT-1", "Fails", "UNMATCHED-1", "CMIS"]),
+        ("?member=broker-1", ["Cash ladder", "1,518,750.00", "Waiting for your signature", "DUE-1"]),
+        ("?exceptions", ["SHORT-1", "Fails", "UNMATCHED-1", "CMIS"]),
         ("?instruments", [BOND, "Government bond"]),
         (f"?instrument={SHARE}", [FUND, "3.13 %", "Freeze"]),
         (f"?instrument={BOND}", ["Interest", "100.00 CNY@ICBC for each 100 × 3%"]),
         ("?contracts=broker-2", ["Running", "broker-1 · broker-2"]),
         ("?orders", ["Freeze", "broker-4", "CSRC", "stands"]),
-        ("?network", ["simplex", "CCDC", "Exchange market depository"]),
+        ("?network", ["Votes and delays", " ms", "simplex", "CCDC", "Exchange market depository"]),
     ],
 )
 def test_a_page_tells_what_there_is(page: Page, query: str, words: list[str]) -> None:
@@ -68,7 +59,9 @@ def test_a_trade_shows_in_its_block_and_on_a_page_of_its_own(page: Page, objects
     assert "broker-1 broker-2 100 CND100000017@CSDC" in page.text("table")
     page.open(f"?transaction={objects['transaction']}")
     assert "10,125.50" in page.text()
-    assert page.run("return document.querySelectorAll('.timeline .done').length") == 2
+    assert re.search(
+        r"Block proposed .done. [-\d]+ [:\d]+\.\d{3}.* Final .done. [-\d]+ [:\d]+\.\d{3}", page.text(".timeline")
+    )
 
 
 def test_a_failed_instruction_says_why_who_lacks_what_and_what_can_be_done(page: Page, objects: dict[str, str]) -> None:
@@ -83,7 +76,7 @@ def test_a_failed_instruction_says_why_who_lacks_what_and_what_can_be_done(page:
 def test_a_contract_says_what_it_pays_in_both_languages(page: Page, objects: dict[str, str]) -> None:
     page.open(f"?contract={objects['contract']}")
     assert "every 6 months" in page.text()
-    assert page.run("return document.querySelectorAll('.columns rect').length") == 8
+    assert page.run("return document.querySelectorAll('.columns rect').length") in (8, 9)  # a short last period
     page.open(f"?contract={objects['contract']}&lang=zh")
     assert "每6个月" in page.text()
     assert page.run("return [document.documentElement.lang, document.title.slice(0, 2)]") == ["zh", "合约"]
@@ -98,6 +91,8 @@ def test_what_users_wrote_stays_text(page: Page) -> None:
 def test_search_finds_parts_of_names_and_suggests_what_is_near(page: Page) -> None:
     page.open("?search=华泰柏瑞")
     page.until("return document.querySelector('h1').innerText === arguments[0]", FUND)  # The only one: it is opened.
+    page.open("?search=SHROT-1")
+    assert "Did you mean SHORT-1" in page.text()
     page.open("?search=SHORT-1")
     assert page.text(".found").count("SHORT-1") == 2
     page.open("?search=CND100000018")
@@ -107,15 +102,18 @@ def test_search_finds_parts_of_names_and_suggests_what_is_near(page: Page) -> No
 
 def test_a_new_block_shows_by_itself(page: Page, market: Cluster) -> None:
     page.open("")
-    height = market.ledger("broker-1").transfer("broker-1", "broker-2", CASH, "0.01").check().height
+    height = market.ledger("broker-1").transfer("broker-7", "broker-8", CASH, "0.01").check().height
     shown = "return Number(document.querySelector('.figures a').innerText.replaceAll(',', '')) >= arguments[0]"
     page.until(shown, height)
+    page.go("?member=broker-8")
+    market.ledger("broker-7").transfer("broker-7", "broker-8", SHARE, 4_321).check()
+    page.sees("1,004,321")
 
 
 def test_the_past_is_a_part_of_the_address(page: Page) -> None:
     page.open("?member=broker-2&at=4")
     assert "1,000,000" in page.text()
-    assert "as it was at 4" in page.text(".past")
+    assert "after block 4" in page.text(".past")
     assert page.run("return [...document.querySelectorAll('main a')].every((link) => link.search.includes('at=4'))")
     page.run("document.querySelector('.past a').click()")
     page.until("return !document.querySelector('.past') && !document.querySelector('main[aria-busy]')")
@@ -150,11 +148,30 @@ def test_it_works_by_keyboard_alone(page: Page) -> None:
     assert page.run(outline) == "solid"
 
 
-def test_no_page_is_wider_than_a_phone(page: Page, objects: dict[str, str]) -> None:
-    page.resize(360)
-    for query in (*PAGES, *(f"?{kind}={identifier}" for kind, identifier in objects.items())):
-        page.open(query)
-        assert page.run("return document.documentElement.scrollWidth") == 360, query
+@pytest.mark.parametrize(("width", "colours", "language"), [(1280, "light", "en"), (360, "dark", "zh")])
+def test_every_page_shows_and_fits(
+    page: Page, objects: dict[str, str], width: int, colours: str, language: str
+) -> None:
+    queries = [*PAGES, *(f"?{kind}={identifier}" for kind, identifier in objects.items())]
+    names = [re.split("[=&]", query[1:])[0] or "overview" for query in queries]
+    assert set(names) == set(re.findall(r'^  (\w+): "\w+",$', (STATIC / "app.js").read_text(), re.MULTILINE))
+    page.resize(width, 700)
+    page.emulate(prefers_color_scheme=colours)
+    page.open(f"?lang={language}")
+    too_wide = (
+        "return [...document.querySelectorAll('html, section')].filter((one) => one.scrollWidth > one.clientWidth)"
+    )
+    for number, (name, query) in enumerate(zip(names, queries, strict=True)):
+        page.go(query)
+        page.picture(f"{width}-{number:02}-{name}")
+        assert not page.run("return document.querySelector('.failure')?.innerText"), query
+        assert not re.search(r"undefined|NaN|null|\[object", page.text("body")), query
+        assert not page.run(too_wide), query
+
+
+def test_the_prefix_needs_no_slash(page: Page) -> None:
+    page.driver.get(f"{page.address}?member=broker-2")
+    page.sees("Cash ladder")
 
 
 def test_dark_and_light_follow_the_system_until_somebody_chooses(page: Page) -> None:

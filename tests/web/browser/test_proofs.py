@@ -1,12 +1,18 @@
 """Proofs in the page: it comes to the same verdicts as the ledger's own checks."""
 
 import random
+from pathlib import Path
+
+from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.wait import WebDriverWait
 
 from p2pledger.ledger.finality import check_finality
+from p2pledger.ledger.holding_proof import check_holding
 from p2pledger.primitives.errors import P2PLedgerError
 from tests.ledger.test_finality import CHAIN, GENESIS
 from tests.primitives.samples import spoiled_bytes
-from tests.web.browser.conftest import Page
+from tests.web.browser.conftest import PATIENCE_S, Page
+from tests.web.conftest import CND, NAME, Web
 
 VERDICTS = """
 const [proofs, genesis, done] = arguments;
@@ -39,3 +45,23 @@ def test_the_page_accepts_and_refuses_the_same_files_as_the_ledger(page: Page) -
     assert set(expected) >= {1, 3, 8, 17, "refused"}
     page.driver.set_script_timeout(60)
     assert page.driver.execute_async_script(VERDICTS, [file.hex() for file in files], GENESIS.hash.hex()) == expected
+
+
+def test_a_holding_is_proved_over_plain_http_and_saved(page: Page, explorer: Web, tmp_path: Path) -> None:
+    page.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
+    page.driver.get(f"{page.address.replace('127.0.0.1', NAME)}/?proofs&account=broker-3&asset={CND}")
+    page.wait()
+    assert page.run("return [isSecureContext, typeof crypto.subtle]") == [False, "undefined"]
+    page.press(Keys.TAB, Keys.ENTER)  # past the menu
+    page.use("Get and check the proof")
+    page.sees("The proof holds")
+    assert "Free 1,000,000" in page.text()
+    page.picture("proof")
+    page.use(page.text("a[download]"))
+    [saved] = WebDriverWait(page.driver, PATIENCE_S, 0.05).until(lambda _: list(tmp_path.glob("*.proof")))
+    data = saved.read_bytes()
+    assert check_holding(data, bytes.fromhex(explorer.get("status")["genesis_hash"])).free == 1_000_000
+    saved.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
+    page.choose("main input[type=file]", saved)
+    page.sees("This proves nothing")
+    page.logged("browser")  # It warns of any download over plain HTTP.

@@ -1,39 +1,47 @@
 // Blocks; and one block as what changed hands in it, with its transactions.
 
-import { get } from "../api.js";
+import { get, part } from "../api.js";
 import { address } from "../address.js";
 import { h } from "../dom.js";
 import { account, asset, block as blockLink, link, reference, short, text } from "../links.js";
-import { block, empty, heading, pages, record, section, table } from "../parts.js";
+import { block, empty, heading, mark, pages, record, section, table } from "../parts.js";
 import { outcome } from "../states.js";
+import { blockSteps } from "../steps.js";
 import { amount, number, said, t, time } from "../words.js";
 
-export default async function ({ page, id }) {
-  return page === "blocks" || !id ? all() : one(id);
+export default async function ({ page, id, signal }) {
+  return page === "blocks" || !id ? all(signal) : one(id);
 }
 
-export const blockTable = (rows, more = null) =>
+export const blockTable = (rows, more = null, { sorts = true } = {}) =>
   table({
+    sorts,
     caption: t("menu.blocks"),
     rows,
     more,
     columns: [
-      { head: t("height"), cell: (line) => blockLink(line.height), by: (line) => line.height, number: true },
+      { head: t("height"), cell: (line) => blockLink(line.height), by: (line) => line.height },
       { head: t("time"), cell: (line) => time(line.time), by: (line) => line.time },
       { head: t("transactions"), cell: (line) => number(line.transactions), by: (line) => line.transactions, number: true },
-      { head: t("refused"), cell: (line) => number(line.refused), by: (line) => line.refused, number: true },
+      { head: t("refused"), cell: (line) => number(line.refused ?? "–"), by: (line) => line.refused, number: true },
       { head: t("proposer"), cell: (line) => line.proposer, by: (line) => line.proposer },
       { head: t("block"), cell: (line) => short(line.id) },
     ],
   });
 
-async function all() {
-  const { rows, more } = await pages("blocks", { limit: 100 });
-  return { title: t("menu.blocks"), body: [heading("", t("menu.blocks")), blockTable(rows, more)] };
+async function all(signal) {
+  const list = await section("", () => pages("blocks"), ({ rows, more }) => blockTable(rows, more), { live: signal });
+  return { title: t("menu.blocks"), body: [heading("", t("menu.blocks")), list] };
 }
 
+const votes = (lines, height) => [
+  record(lines.map((vote) => [text(vote.name), vote.has_signed ? mark("good", t("draft.signed")) : mark("plain", t("votes.absent"))])),
+  h("p", { class: "why" }, lines.length ? t("votes.note") : t("votes.none")),
+  lines.length > 0 && h("p", {}, link(address("proofs", "", { block: height }), t("proof.block"))),
+];
+
 async function one(id) {
-  const answer = await get(`blocks/${id}`);
+  const answer = await get(`blocks/${part(id)}`);
   const { height } = answer.block;
   const [settled, transactions] = await Promise.all([
     section(t("block.settled"), () => movements(height), settledTable, { wide: true }),
@@ -49,6 +57,8 @@ async function one(id) {
       h("div", { class: "sections" },
         settled,
         transactions,
+        block(t("transaction.way"), blockSteps(answer.steps)),
+        block(t("votes"), votes(answer.votes, height)),
         block(t("block.header"), record([
           [t("identifier"), h("code", {}, answer.block.id)],
           [t("proposer"), answer.block.proposer],

@@ -61,7 +61,7 @@ async function one(id, assume) {
           [t("identifier"), h("code", {}, contract.contract)],
         ])),
         block(t("contract.sheet"), record(sheet.map((line) => [[spoken(line.part), line.part.english && ": ", spoken(line.label)], spoken(line.value)]))),
-        block(t("contract.events"), [unknown && assumption(unknown, assume), payments(contract, flows)], { wide: true })),
+        block(t("contract.events"), [(unknown || assume) && assumption(unknown, assume), !unknown && payments(contract, flows)], { wide: true })),
     ],
   };
 }
@@ -81,7 +81,7 @@ function payments(contract, flows) {
   const day = (flow) => flow.time.slice(0, 10);
   const between = (flow) => (flow.amount.startsWith("-") ? [account(contract, "by"), " → ", account(contract, "other")] : [account(contract, "other"), " → ", account(contract, "by")]);
   return [
-    columns(t("contract.plot"), flows.map((flow) => ({ value: Number(flow.amount), label: `${day(flow)}: ${number(flow.amount)} ${flow.asset}` }))),
+    columns(t("contract.plot"), flows.map((flow) => ({ value: Number(flow.amount), name: day(flow), label: `${day(flow)}: ${number(flow.amount)} ${flow.asset}` }))),
     h("p", { class: "why" }, t("contract.plot.note", { party: contract.by_name ?? contract.by.slice(0, 12) })),
     table({
       caption: t("contract.events"),

@@ -4,37 +4,44 @@ import { get, part } from "../api.js";
 import { h } from "../dom.js";
 import { account, asset, block as blockLink, instruction, link, text } from "../links.js";
 import { address } from "../address.js";
-import { block, empty, heading, mark, record, table, timeline } from "../parts.js";
+import { block, empty, following, heading, mark, record, table, timeline } from "../parts.js";
 import { instructionState, isOpen, needsSomebody } from "../states.js";
+import { blockSteps, timed } from "../steps.js";
 import { amount, number, said, t, time } from "../words.js";
 
-export default async function ({ id }) {
-  const { instruction: { told, why, sides, short }, forecast } = await get(`instructions/${part(id)}`);
-  const { line } = told;
-  const title = line.reference || line.id.slice(0, 12);
+export default async function ({ id, signal }) {
+  const answer = await get(`instructions/${part(id)}`);
+  const { line } = answer.instruction.told;
   return {
-    title: t("instruction.title", { reference: title }),
-    body: [
-      heading(t("instruction"), text(title), instructionState(line)),
-      h("div", { class: "sections" },
-        needsSomebody(line) && obstacle(told, why, sides, short),
-        block(t("instruction.way"), timeline(steps(told, why))),
-        block(t("instruction.agreed"), record([
-          [t("by"), account(line, "by")],
-          [t("counterparty"), account(line, "counterparty")],
-          [t("trade_day"), told.trade_day],
-          [t("settle_day"), line.settle_day],
-          [t("calendar"), text(told.calendar)],
-          [t("origin"), said("origin", told.origin)],
-          [t("identifier"), h("code", {}, line.id)],
-          [t("forecast"), forecast && (forecast.code === 0 ? mark("good", t("forecast.settles")) : mark("warn", t("forecast.fails")))],
-          [t("pair"), told.pair && instruction(told.pair)],
-          [t("stopped_by"), told.stopped_by.length ? told.stopped_by.map((order) => [link(address("order", order), order.slice(0, 8)), " "]) : null],
-        ])),
-        block(t("instruction.legs"), legs(told.legs), { wide: true }),
-        block(t("instruction.participants"), participants(told.participants, sides), { wide: true })),
-    ],
+    title: t("instruction.title", { reference: nameOf(line) }),
+    body: isOpen(line) ? following(signal, () => get(`instructions/${line.id}`), view, answer) : view(answer),
   };
+}
+
+const nameOf = (line) => line.reference || line.id.slice(0, 12);
+
+function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps }) {
+  const { line } = told;
+  return [
+    heading(t("instruction"), text(nameOf(line)), instructionState(line)),
+    h("div", { class: "sections" },
+      needsSomebody(line) && obstacle(told, why, sides, short),
+      block(t("instruction.way"), [timeline(steps(told, reached, why)), block_steps.length > 0 && [h("h3", {}, t("instruction.block")), blockSteps(block_steps)]]),
+      block(t("instruction.agreed"), record([
+        [t("by"), account(line, "by")],
+        [t("counterparty"), account(line, "counterparty")],
+        [t("trade_day"), told.trade_day],
+        [t("settle_day"), line.settle_day],
+        [t("calendar"), text(told.calendar)],
+        [t("origin"), said("origin", told.origin)],
+        [t("identifier"), h("code", {}, line.id)],
+        [t("forecast"), forecast && (forecast.code === 0 ? mark("good", t("forecast.settles")) : mark("warn", t("forecast.fails")))],
+        [t("pair"), told.pair && instruction(told.pair)],
+        [t("stopped_by"), told.stopped_by.length ? told.stopped_by.map((order) => [link(address("order", order), order.slice(0, 8)), " "]) : null],
+      ])),
+      block(t("instruction.legs"), legs(told.legs), { wide: true }),
+      block(t("instruction.participants"), participants(told.participants, sides), { wide: true })),
+  ];
 }
 
 /** What is in the way, who lacks how much, and what each side can do. */
@@ -42,19 +49,20 @@ function obstacle({ line }, why, sides, short) {
   const codes = [...new Set([line.code, ...sides.map((side) => side.code)])].filter(Boolean);
   return h("section", { class: `notice ${line.settlement === "failing" ? "bad" : ""}`, "aria-label": t("instruction.obstacle") },
     h("h2", {}, t("instruction.obstacle")),
-    h("p", {}, text(why || said("code", line.code))),
+    line.code && h("p", {}, h("code", {}, line.code), " ", said("code", line.code)),
+    why && h("p", {}, text(why)),
     short.map((lack) => h("p", {}, account(lack), ": ", t("lacks", { needed: number(lack.needed), free: number(lack.free), asset: lack.asset }))),
     !short.length && line.rule && h("p", {}, t("rule"), ": ", text(line.rule)),
     codes.slice(0, 1).map((code) => h("p", {}, h("strong", {}, t("what_next")), " ", said("next", code))));
 }
 
-function steps({ line, moments, participants, expires_at }, why) {
+function steps({ line, participants, expires_at }, moments, why) {
   const moment = Object.fromEntries(moments.map((each) => [each.name, each]));
   const open = isOpen(line);
   const step = (name, reached, { note = null, stuck = false } = {}) => ({
-    name: t(`step.${name}`),
+    name: name === "final" ? t("state.settled") : t(`step.${name}`),
     state: reached ? "done" : stuck ? "failed" : "open",
-    time: moment[name]?.height ? [time(moment[name].time), " · ", blockLink(moment[name].height)] : null,
+    time: moment[name]?.height ? [timed(moment[name].time, moments[moments.indexOf(moment[name]) - 1]?.time), " · ", blockLink(moment[name].height, t("block.title", { height: number(moment[name].height) }))] : null,
     note,
   });
   const isMatched = line.matching === "matched";

@@ -1,28 +1,14 @@
 // Instructions, and first of all those that do not get on by themselves: the exceptions queue.
 
-import { address } from "../address.js";
 import { h } from "../dom.js";
 import { account, instruction, text } from "../links.js";
-import { empty, heading, pages, table } from "../parts.js";
-import { instructionState, needsSomebody } from "../states.js";
-import { said, t } from "../words.js";
+import { empty, heading, mark, pages, section, table } from "../parts.js";
+import { instructionState } from "../states.js";
+import { language, said, t } from "../words.js";
 
-/** Where both sides have instructed a trade it is told once: as `party` has it, if it is one of them. */
-export function onePerTrade(rows, party = "") {
-  const trades = new Map();
-  for (const row of rows) {
-    const { id, by, counterparty, reference, settle_day, matching, settlement } = row.line;
-    const trade = matching === "matched" ? [...[by, counterparty].sort(), reference, settle_day, settlement].join("\n") : id;
-    if (!trades.has(trade)) trades.set(trade, new Map());
-    const sides = trades.get(trade);
-    sides.set(by, [...(sides.get(by) ?? []), row]);
-  }
-  return [...trades.values()].flatMap((sides) => sides.get(party) ?? [...sides.values()].sort((one, other) => other.length - one.length)[0]);
-}
-
-/** Instructions as a table, for this page and the desk of a party. */
-export const instructionTable = (caption, rows, more = null) =>
-  table({
+/** Shows a page of instructions, here and on the desk of a party; `none` stands where there are none. */
+export const instructionTable = (caption, none) => ({ rows, more }) =>
+  !rows.length && !more ? empty(none) : table({
     caption,
     rows,
     more,
@@ -36,22 +22,12 @@ export const instructionTable = (caption, rows, more = null) =>
   });
 
 const reason = (line, why) =>
-  (why || line.code) && h("span", { class: "why" }, line.code && [h("code", { title: said("code", line.code) }, line.code), " "], text(why || said("code", line.code)));
+  (why || line.code) && h("span", { class: "why" }, line.code && [h("code", { title: said("code", line.code) }, line.code), " "], text(why && (language() === "en" || !line.code) ? why : said("code", line.code)));
 
-const WANTED = { exceptions: ({ line }) => needsSomebody(line), all: () => true };
-
-/** A page of a list without the lines that are not wanted. */
-const only = (wanted, page) => ({ rows: onePerTrade(page.rows.filter(wanted)), more: page.more && (async () => only(wanted, await page.more())) });
-
-export default async function ({ id }) {
-  const chosen = id in WANTED ? id : "exceptions";
-  const { rows, more } = only(WANTED[chosen], await pages("instructions", { limit: 500 }));
-  return {
-    title: t(`instructions.${chosen}`),
-    body: [
-      heading("", t(`instructions.${chosen}`), h("nav", { class: "choices", "aria-label": t("choose") },
-        Object.keys(WANTED).map((name) => h("a", { href: address("instructions", name), "aria-current": name === chosen && "true" }, t(`instructions.${name}.short`))))),
-      rows.length || more ? instructionTable(t(`instructions.${chosen}`), rows, more) : empty(t(`instructions.${chosen}.none`)),
-    ],
-  };
+export default async function ({ page, signal }) {
+  const title = t(`menu.${page}`);
+  const sections = page === "instructions" ? [section("", () => pages("instructions"), instructionTable(title, t("instructions.none")))] : [
+    section(t("desk.fails"), () => pages("exceptions"), instructionTable(title, mark("good", t("desk.no_fails"))), { wide: true, live: signal }),
+  ];
+  return { title, body: [heading("", title), h("div", { class: "sections" }, await Promise.all(sections))] };
 }

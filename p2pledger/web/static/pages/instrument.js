@@ -20,7 +20,7 @@ async function all() {
     title: t("menu.instruments"),
     body: [
       heading("", t("menu.instruments")),
-      table({
+      block("", table({
         caption: t("menu.instruments"),
         rows,
         more,
@@ -32,7 +32,7 @@ async function all() {
           { head: t("outstanding"), cell: (line) => amount(line.outstanding), by: (line) => line.outstanding, number: true },
           { head: t("state"), cell: (line) => instrumentState(line.status), by: (line) => line.status },
         ],
-      }),
+      })),
     ],
   };
 }
@@ -41,24 +41,25 @@ const instrumentState = (status) => mark(status === "active" ? "good" : "warn", 
 
 async function one(name) {
   const { instrument, description, at } = await get(`instruments/${part(name)}`);
-  const [holders, actions, orders] = await Promise.all([
-    section(t("instrument.register"), () => pages(`instruments/${part(name)}/holders`, { limit: 200 }), register, { wide: true }),
+  const [largest, holders, actions, orders] = await Promise.all([
+    section(t("concentration"), () => get(`instruments/${part(name)}/concentration`), concentration),
+    section(t("instrument.register"), () => pages(`instruments/${part(name)}/holders`, { limit: 50 }), register, { wide: true }),
     section(t("instrument.actions"), () => get("views/actions", { asset: name }), actionTable, { wide: true }),
-    section(t("menu.orders"), () => get("orders"), (answer) => orderTable(answer.lines.filter(({ line }) => line.asset === name))),
+    section(t("menu.orders"), () => get("orders"), (answer) => orderTable(answer.lines.filter(({ line }) => line.asset === name)), { wide: true }),
   ]);
   const about = description ?? {};
   return {
     title: `${instrument.asset} ${instrument.name}`,
     body: [
-      heading(instrument.asset, text(instrument.name), instrumentState(instrument.status), h("small", {}, t("as_of"), " ", time(at.time))),
+      heading(instrument.asset, text(instrument.name), instrumentState(instrument.status), h("small", {}, t("as_of"), " ", time(at.time)),
+        instrument.kind === "security" && h("div", { class: "choices" }, link(address("trades", instrument.asset), t("menu.trades")))),
       figures([
         [t("outstanding"), number(instrument.outstanding)],
         [t("issued"), number(instrument.issued)],
         [t("redeemed"), number(instrument.redeemed)],
       ]),
       h("div", { class: "sections" },
-        holders,
-        actions,
+        largest,
         block(t("instrument.description"), record([
           [t("kind"), said("kind", instrument.kind)],
           [t("issuer"), account(instrument, "issuer")],
@@ -72,34 +73,39 @@ async function one(name) {
           [t("law"), text(about.governing_law ?? "")],
           [t("decimals"), String(instrument.decimals)],
         ])),
+        holders,
+        actions,
         orders),
     ],
   };
 }
 
-/** The greatest holders of the page, as parts of all that is outstanding, above the register itself. */
-function register({ rows, more, answer }) {
-  if (!rows.length) return empty(t("instrument.no_holders"));
-  const whole = Number(answer.outstanding) || 1;
-  const held = (line) => Number(line.free) + Number(line.locked);
-  const greatest = [...rows].sort((one, other) => held(other) - held(one)).slice(0, 8);
-  const percent = (share) => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
+const held = (line) => Number(line.free) + Number(line.locked);
+const percent = (share) => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
+
+function concentration({ largest, holders, held: whole, herfindahl, is_whole }) {
+  if (!largest.length) return empty(t("instrument.no_holders"));
+  const share = (line) => held(line) / Number(whole);
+  const top = percent(largest.reduce((sum, line) => sum + share(line), 0));
   return [
-    h("p", { class: "why" }, more ? t("concentration.page") : t("concentration.all")),
-    shares(t("concentration"), greatest.map((line) => ({ name: account(line), share: held(line) / whole, note: percent(held(line) / whole) }))),
-    table({
-      caption: t("instrument.register"),
-      rows,
-      more,
-      columns: [
-        { head: t("holder"), cell: (line) => account(line), by: (line) => line.account_name ?? line.account },
-        { head: t("bucket.free"), cell: (line) => amount(line.free), by: (line) => line.free, number: true },
-        { head: t("set_aside"), cell: (line) => amount(line.locked), by: (line) => line.locked, number: true },
-        { head: t("share"), cell: (line) => percent(held(line) / whole), by: held, number: true },
-      ],
-    }),
+    !is_whole && h("p", { class: "notice" }, t("concentration.part", { count: number(holders) })),
+    shares(t("concentration"), largest.map((line) => ({ name: account(line), share: share(line), note: percent(share(line)) }))),
+    h("p", { class: "why" }, t("concentration.note", { count: largest.length, of: number(holders), share: top, index: number(Math.round(10_000 * herfindahl)) })),
   ];
 }
+
+const register = ({ rows, more, answer }) =>
+  rows.length ? table({
+    caption: t("instrument.register"),
+    rows,
+    more,
+    columns: [
+      { head: t("holder"), cell: (line) => account(line), by: (line) => line.account_name ?? line.account },
+      { head: t("bucket.free"), cell: (line) => amount(line.free), by: (line) => line.free, number: true },
+      { head: t("set_aside"), cell: (line) => amount(line.locked), by: (line) => line.locked, number: true },
+      { head: t("share"), cell: (line) => percent(held(line) / (Number(answer.outstanding) || 1)), by: held, number: true },
+    ],
+  }) : empty(t("instrument.no_holders"));
 
 const actionTable = ({ lines }) =>
   lines.length ? table({

@@ -3,15 +3,16 @@
 import { address } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, reference, text } from "../links.js";
-import { block, empty, figures, heading, mark, pages, section, table } from "../parts.js";
-import { isOpen, needsSomebody } from "../states.js";
+import { account, asset, link, reference, text } from "../links.js";
+import { block, empty, figures, following, heading, mark, pages, section, table } from "../parts.js";
 import { amount, duration, number, said, t, time } from "../words.js";
 import { contractTable } from "./contract.js";
-import { instructionTable, onePerTrade } from "./instructions.js";
+import { draftTable, waitingDrafts } from "./drafts.js";
+import { instructionTable } from "./instructions.js";
+import { ladders } from "./ladder.js";
 
-export default async function ({ page, id }) {
-  return page === "members" || !id ? all() : desk(id);
+export default async function ({ page, id, signal }) {
+  return page === "members" || !id ? all() : desk(id, signal);
 }
 
 async function all() {
@@ -20,7 +21,7 @@ async function all() {
     title: t("menu.members"),
     body: [
       heading("", t("menu.members")),
-      table({
+      block("", table({
         caption: t("menu.members"),
         rows,
         more,
@@ -30,46 +31,52 @@ async function all() {
           { head: "LEI", cell: (each) => each.lei && h("code", {}, each.lei) },
           { head: t("country"), cell: (each) => each.country, by: (each) => each.country },
         ],
-      }),
+      })),
     ],
   };
 }
 
-async function desk(who) {
-  const at = `parties/${part(who)}`;
-  const [party, held, tasks, dealings] = await Promise.all([get(at), get(`${at}/positions`), get(`${at}/tasks`), pages("instructions", { party: who, limit: 1000 })]);
-  const trades = onePerTrade(dealings.rows, party.account).filter(({ line }) => isOpen(line));
-  const stuck = trades.filter(({ line }) => needsSomebody(line));
-  const due = trades.filter(({ line }) => !needsSomebody(line));
-  const [income, contracts] = await Promise.all([
-    section(t("desk.income"), () => get(`${at}/income`), incomeTable, { wide: true }),
-    section(t("menu.contracts"), () => get(`${at}/contracts`), contractTable, { wide: true }),
+async function desk(who, signal) {
+  const path = `parties/${part(who)}`;
+  const load = () => Promise.all([get(`${path}/positions`), get(`${path}/tasks`), pages("exceptions", { party: who }), pages("due", { party: who }), waitingDrafts(who)]);
+  const [party, today] = await Promise.all([get(path), load()]);
+  const ahead = await Promise.all([
+    section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
+    section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true }),
+    section(t("menu.contracts"), () => get(`${path}/contracts`), contractTable, { wide: true }),
   ]);
   const name = party.name || who;
-  const count = (lines, kind) => (lines.length ? mark(kind, number(lines.length)) : mark("good", "0"));
   return {
     title: t("desk.title", { party: name }),
     body: [
-      heading([t("desk"), party.roles.length > 0 && ` · ${party.roles.map((role) => said("role", role)).join(", ")}`], text(name), h("small", {}, t("as_of"), " ", time(held.at.time))),
-      figures([
-        [t("desk.tasks"), count(tasks.lines, "warn")],
-        [t("desk.fails"), count(stuck, stuck.some(({ line }) => line.settlement === "failing") ? "bad" : "warn")],
-        [t("desk.due"), number(due.length)],
-        ...held.lines.filter((line) => /^[A-Z]{3}@/.test(line.asset)).map((line) => [t("desk.cash", { asset: line.asset }), number(free(line))]).slice(0, 2),
-      ]),
-      h("div", { class: "sections" },
-        block(t("desk.tasks"), taskTable(tasks), { wide: true }),
-        block(t("desk.fails"), stuck.length ? instructionTable(t("desk.fails"), stuck) : empty(mark("good", t("desk.no_fails"))), { wide: true }),
-        block(t("desk.due"), due.length ? instructionTable(t("desk.due"), due) : empty(t("desk.no_due")), { wide: true }),
-        block(t("desk.positions"), positions(held.lines), { wide: true }),
-        income,
-        contracts),
+      heading([t("desk"), party.roles.length > 0 && ` · ${party.roles.map((role) => said("role", role)).join(", ")}`], text(name),
+        h("div", { class: "choices" }, link(address("statement", who), t("statement")), link(address("proofs", "", { account: who }), t("proof.get")))),
+      following(signal, load, day, today),
+      h("div", { class: "sections" }, ahead),
     ],
   };
 }
 
+function day([held, tasks, stuck, due, drafts]) {
+  const count = ({ rows, more }, kind) => h("span", { class: rows.length > 0 && kind }, number(rows.length), more && "+");
+  const wide = (title, body) => block(title, body, { wide: true });
+  return [
+    figures([
+      [t("desk.tasks"), count({ rows: [...tasks.lines, ...drafts.lines] }, "warn")],
+      [t("desk.fails"), count(stuck, "bad")],
+      [t("desk.due"), count(due, null)],
+      ...held.lines.filter((line) => /^[A-Z]{3}@/.test(line.asset)).map((line) => [t("desk.cash", { asset: line.asset }), number(free(line))]).slice(0, 2),
+    ]),
+    h("div", { class: "sections" },
+      drafts.lines.length > 0 && wide(t("draft.yours"), draftTable(drafts)),
+      tasks.lines.length > 0 && wide(t("desk.tasks"), taskTable(tasks)),
+      wide(t("desk.fails"), instructionTable(t("desk.fails"), mark("good", t("desk.no_fails")))(stuck)),
+      wide(t("desk.due"), instructionTable(t("desk.due"), t("desk.no_due"))(due)),
+      wide(t("desk.positions"), positions(held.lines))),
+  ];
+}
+
 function taskTable({ lines, time: now }) {
-  if (!lines.length) return empty(mark("good", t("desk.no_tasks")));
   const left = (deadline) => Date.parse(deadline) - Date.parse(now);
   return table({
     caption: t("desk.tasks"),
@@ -89,7 +96,7 @@ function taskTable({ lines, time: now }) {
 }
 
 /** What the reference of a task names, where there is a page about it. */
-const OBJECTS = { add_legs: "instruction", affirm: "instruction", cancel: "instruction", cover: "instruction", set_hold: "instruction", publish_value: "contract", transfer: "contract" };
+const OBJECTS = { add_legs: "instruction", affirm: "instruction", cancel: "instruction", cover: "instruction", set_hold: "instruction", publish_value: "contract", secure_contract: "contract", transfer: "contract" };
 
 function positions(lines) {
   if (!lines.length) return empty(t("desk.no_positions"));

@@ -4,11 +4,13 @@ import { get } from "../api.js";
 import { h } from "../dom.js";
 import { account, text } from "../links.js";
 import { block, figures, heading, mark, record, section, table } from "../parts.js";
-import { number, said, t, time } from "../words.js";
+import { links } from "../plots.js";
+import { duration, number, said, t, time } from "../words.js";
 
-export default async function () {
+export default async function ({ signal }) {
   const [status, network] = await Promise.all([get("status"), get("network")]);
   const validators = await section(t("validators"), () => get("validators"), sets, { wide: true });
+  const nodes = await section(t("activity"), () => get("validators/activity"), activity, { wide: true, live: signal });
   return {
     title: t("menu.network"),
     body: [
@@ -19,6 +21,7 @@ export default async function () {
         [t("rules_version"), network.rules_version],
       ]),
       h("div", { class: "sections" },
+        nodes,
         validators,
         block(t("registers"), table({
           caption: t("registers"),
@@ -41,6 +44,26 @@ export default async function () {
           record(Object.entries(network.parameters).map(([name, value]) => [said("parameter", name), number(value)]))), { wide: true })),
     ],
   };
+}
+
+function activity({ node, blocks, finalisations, lines }) {
+  const delay = (line, field) => (line.delay && line.name !== node ? duration(1000 * line.delay[field]) : null);
+  return [
+    h("div", { class: "pair" },
+      links(t("activity"), node, lines.filter((line) => line.name !== node).map((line) => ({ name: line.name, label: delay(line, "median_s") }))),
+      h("div", {}, table({
+        caption: t("activity"),
+        rows: lines,
+        columns: [
+          { head: t("name"), cell: (line) => text(line.name) },
+          { head: t("activity.proposed"), cell: (line) => number(line.proposed), number: true },
+          { head: t("votes"), cell: (line) => (finalisations ? `${line.signed} / ${finalisations}` : "–"), number: true },
+          { head: t("activity.median"), cell: (line) => delay(line, "median_s") ?? "–", number: true },
+          { head: t("activity.p90"), cell: (line) => delay(line, "p90_s") ?? "–", number: true },
+        ],
+      }))),
+    h("p", { class: "why" }, t("activity.note", { count: number(blocks), node }), " ", finalisations > 0 && t("votes.note")),
+  ];
 }
 
 const sets = ({ epoch, epoch_blocks, sets: all }) => [

@@ -28,7 +28,7 @@ async function all() {
       { head: t("state"), cell: ({ line }) => orderState(line.status), by: ({ line }) => line.status },
     ],
   }) : empty(t("orders.none"));
-  return { title: t("menu.orders"), body: [heading("", t("menu.orders")), body] };
+  return { title: t("menu.orders"), body: [heading("", t("menu.orders")), block("", body)] };
 }
 
 async function one(id) {

@@ -1,4 +1,4 @@
-// Proofs of holdings: to take along, and to check here, by this page alone. It computes each hash and each signature
+// Proofs of holdings and blocks: to take along, and to check in this page. It computes each hash and each signature
 // itself (proof/), also where it came over plain HTTP; of the server it takes the genesis hash, and says so.
 
 import { address } from "../address.js";
@@ -6,36 +6,46 @@ import { get, getBytes, part } from "../api.js";
 import { h, show } from "../dom.js";
 import { asset as assetLink, link, text } from "../links.js";
 import { block, failure, heading, mark, record } from "../parts.js";
+import { checkFinality } from "../proof/finality.js";
 import { checkHolding } from "../proof/holding.js";
+import { decode } from "../proof/messagepack.js";
 import { Refused } from "../proof/refused.js";
 import { amount, number, said, t, time } from "../words.js";
 
 export default async function ({ parameters }) {
   const [{ genesis_hash: genesis }, { lines: assets }] = await Promise.all([get("status"), get("instruments", { limit: 1000 })]);
-  const result = h("div", { role: "status" });
+  const result = h("div", { role: "status", class: "wide" });
   const known = h("input", { name: "genesis", value: genesis, spellcheck: "false", autocomplete: "off" });
 
   const check = (data, name) => {
     try {
       const started = performance.now();
-      const proved = checkHolding(data, known.value.trim().toLowerCase());
-      show(result, verdict(proved, performance.now() - started), download(data, name));
+      const isOfBlock = Array.isArray(decode(data, "the file")?.[2]);
+      const proved = (isOfBlock ? checkFinality : checkHolding)(data, known.value.trim().toLowerCase());
+      show(result, block("", [verdict(proved, performance.now() - started), isOfBlock ? finalBlock(proved) : holding(proved), download(data, name)]));
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
       show(result, h("div", { class: "notice bad" }, h("p", {}, mark("bad", t("proof.refused"))), h("p", {}, text(error.message), " (", h("code", {}, error.code), ")")));
     }
   };
 
-  const ask = async (event) => {
-    event.preventDefault();
-    const { account, asset } = Object.fromEntries(new FormData(event.currentTarget));
+  const fetchAndCheck = async (path, name) => {
     show(result, h("p", { class: "empty" }, t("loading")));
     try {
-      check(await getBytes(`proofs/holdings/${part(account)}/${part(asset)}`, { at: "" }), `${account}-${asset}.proof`);
+      check(await getBytes(path), name);
     } catch (error) {
       show(result, failure(error));
     }
   };
+
+  const ask = (event) => {
+    event.preventDefault();
+    const { account, asset } = Object.fromEntries(new FormData(event.currentTarget));
+    fetchAndCheck(`proofs/holdings/${part(account.trim())}/${part(asset)}`, `${account}-${asset}.proof`);
+  };
+
+  const height = parameters.get("block");
+  if (height) await fetchAndCheck(`proofs/blocks/${part(height)}`, `block-${height}.final`);
 
   const open = async (event) => {
     const [file] = event.currentTarget.files;
@@ -57,21 +67,29 @@ export default async function ({ parameters }) {
           label(t("proof.choose"), h("input", { type: "file", onchange: open })),
           label(t("proof.genesis"), known),
           h("small", {}, t("proof.genesis.note")))),
-        h("section", { class: "wide" }, result)),
+        result),
     ],
   };
 }
 
-function verdict(proved, milliseconds) {
+const verdict = ({ signers, validators }, milliseconds) =>
+  h("div", { class: "notice good" },
+    h("p", {}, mark("good", t("proof.holds"))),
+    h("p", {}, t("proof.checked", { signers: signers.map((seat) => seat.name).join(", "), count: signers.length, of: validators.length, time: Math.ceil(milliseconds) })));
+
+const finalBlock = ({ header, network }) => record([
+  [t("block"), link(address("block", header.height), number(header.height))],
+  [t("time"), time(new Date(Number(header.timeMs)).toISOString())],
+  [t("network"), text(network)],
+]);
+
+function holding(proved) {
   const units = (value) => {
     const digits = String(value).padStart(proved.decimals + 1, "0");
     return amount(proved.decimals ? `${digits.slice(0, -proved.decimals)}.${digits.slice(-proved.decimals)}` : digits);
   };
   const isClear = !proved.obstacles.length;
   return [
-    h("div", { class: "notice good" },
-      h("p", {}, mark("good", t("proof.holds"))),
-      h("p", {}, t("proof.checked", { signers: proved.signers.map((seat) => seat.name).join(", "), count: proved.signers.length, of: proved.validators.length, time: Math.ceil(milliseconds) }))),
     record([
       [t("account"), link(address("member", proved.account), h("code", {}, proved.account))],
       [t("asset"), [assetLink(proved.asset), " ", text(proved.name)]],

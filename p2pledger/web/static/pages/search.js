@@ -4,25 +4,25 @@ import { address, go } from "../address.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { link, text } from "../links.js";
-import { empty, heading } from "../parts.js";
+import { block, empty, heading } from "../parts.js";
 import { said, t } from "../words.js";
 
 /** Kind of what was found -> the page about it. */
 const PAGES = { party: "member", account: "member", instrument: "instrument", instruction: "instruction", transaction: "transaction", block: "block", order: "order", contract: "contract" };
 
-export default async function ({ id }) {
+export default async function ({ id, signal }) {
   const { lines, suggestions = [] } = await get("search", { text: id });
   const list = (found) => h("ul", { class: "plain found" }, found.map((each) =>
     h("li", {}, link(address(PAGES[each.kind], each.id), text(each.title)), " ", h("small", {}, said("found", each.kind), each.detail && [" · ", text(each.detail)]))));
-  if (lines.length === 1) queueMicrotask(() => go(address(PAGES[lines[0].kind], lines[0].id)));
+  if (lines.length === 1 && !signal.aborted) go(address(PAGES[lines[0].kind], lines[0].id), { replace: true });
   return {
     title: t("search.title", { text: id }),
     body: [
       heading(t("search"), text(id)),
-      lines.length ? list(lines) : [
+      block("", lines.length ? list(lines) : [
         empty(t("search.none")),
         suggestions.length ? [h("h2", {}, t("search.near")), list(suggestions)] : h("p", { class: "prose" }, t("search.help")),
-      ],
+      ]),
     ],
   };
 }

@@ -1,41 +1,45 @@
 // One transaction: what was signed, by whom, and what became of it.
 
-import { get } from "../api.js";
+import { get, part } from "../api.js";
 import { h } from "../dom.js";
 import { account, block as blockLink, short, text } from "../links.js";
-import { block, heading, record, timeline } from "../parts.js";
+import { block, heading, record } from "../parts.js";
 import { outcome } from "../states.js";
-import { said, t, time } from "../words.js";
+import { blockSteps } from "../steps.js";
+import { said, t } from "../words.js";
 
 export default async function ({ id }) {
-  const answer = await get(`transactions/${id}`);
+  const answer = await get(`transactions/${part(id)}`);
   const { transaction } = answer;
   const isDone = answer.code === "ok";
   return {
     title: t("transaction.title", { id: id.slice(0, 12) }),
     body: [
-      heading(t("transaction"), short(answer.id), outcome(answer.code)),
+      heading(t("transaction"), short(answer.id), outcome(answer.code), h("span", {}, t("block"), " ", blockLink(answer.block.height))),
       h("div", { class: "sections" },
         !isDone && h("section", { class: "notice bad", "aria-label": t("transaction.refused") },
           h("h2", {}, t("transaction.refused")),
           h("p", {}, text(answer.reason)),
           answer.rule && h("p", {}, t("rule"), ": ", text(answer.rule)),
           transaction?.refused_operation !== null && transaction && h("p", {}, t("transaction.refused_at", { number: transaction.refused_operation + 1 }))),
-        block(t("transaction.way"), timeline([
-          ...answer.steps.map((step) => ({ name: said("step", step.step), state: "done", time: time(step.time) })),
-          { name: isDone ? t("outcome.ok") : said("reason", answer.code), state: isDone ? "done" : "failed", note: [t("block"), " ", blockLink(answer.block.height)] },
-        ])),
+        block(t("transaction.way"), blockSteps(answer.steps)),
         transaction && block(t("transaction.who"), record([
           [t("paid_by"), account(transaction, "fee_payer")],
           [t("signers"), transaction.signers.map((key) => h("div", {}, h("code", {}, key)))],
           [t("identifier"), h("code", {}, answer.id)],
         ])),
         transaction
-          ? transaction.operations.map((each, place) => block(`${place + 1}. ${said("operation", each.operation)}`, fieldsOf(each.fields)))
+          ? operationBlocks(transaction.operations)
           : h("p", { class: "empty" }, t("transaction.of_others"))),
     ],
   };
 }
+
+export const operationBlocks = (operations) => operations.map((each, place) =>
+  block(`${place + 1}. ${said("operation", each.operation)}`, fieldsOf(each.fields), { wide: place % 2 === 0 && place === operations.length - 1 }));
+
+/** People sign what they read here, so characters that hide or turn text are spelled out. */
+const visible = (value) => String(value).replace(/\p{C}/gu, (found) => `\\u{${found.codePointAt(0).toString(16)}}`);
 
 /** Fields as they were written; lists and records inside stand in their own lines. */
 const fieldsOf = (fields) => record(Object.entries(fields).map(([name, value]) => [said("field", name), written(value)]));
@@ -45,5 +49,5 @@ function written(value) {
   if (value && typeof value === "object") {
     return Object.entries(value).filter(([, each]) => each !== "").map(([name, each], place) => [place ? ", " : "", h("small", {}, said("field", name)), " ", written(each)]);
   }
-  return value === "" ? "" : text(String(value));
+  return value === "" ? "" : text(visible(value));
 }

@@ -1,7 +1,6 @@
 // Checks Ed25519 signatures as the ledger does: by the rules of ZIP 215 (docs/protocol.md, section 2).
 //
-// It only checks. Nothing here is secret, so it need not take the same time for every input; nothing in this
-// explorer ever holds a private key.
+// It only checks. Nothing here is secret, so it need not take the same time for every input.
 
 import { join } from "./bytes.js";
 import { sha512 } from "./hashes.js";

@@ -77,10 +77,14 @@ export function decode(data, what) {
   return whole;
 }
 
-/** Integers, bytes and arrays of them: what has to be hashed or signed again to check a proof. */
+/** Integers, bytes, texts and arrays of them: what has to be hashed or signed. */
 export function encode(value) {
   if (typeof value === "bigint") return integer(value);
   if (value instanceof Uint8Array) return join(head(value.length, 0xc4, [8, 16, 32]), value);
+  if (typeof value === "string") {
+    const data = new TextEncoder().encode(value);
+    return join(data.length < 32 ? [0xa0 | data.length] : head(data.length, 0xd9, [8, 16, 32]), data);
+  }
   const count = value.length < 16 ? [0x90 | value.length] : head(value.length, 0xdc, [16, 32]);
   return join(count, ...value.map(encode));
 }

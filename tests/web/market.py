@@ -20,12 +20,15 @@ MEMBERS = (
 )
 
 
-def day(ahead: int) -> str:
-    return str((datetime.now(UTC) + timedelta(days=ahead)).date())
-
-
 def play(cluster: sync.Cluster) -> None:
     """At the end it is the next morning: what was due at midnight has settled or failed."""
+    ahead = timedelta(hours=2 * (datetime.now(UTC).hour >= 22))  # so that no midnight comes while the tests run
+    today = (datetime.now(UTC) + ahead).date()
+    cluster.advance(ahead)
+
+    def day(later: int) -> str:
+        return str(today + timedelta(days=later))
+
     ledger = cluster.ledger("broker-1")
     market = ledger.market
 
@@ -45,6 +48,7 @@ def play(cluster: sync.Cluster) -> None:
     market.settle(by="broker-1", instruction="SETTLED-1").check()
     agree("SHORT-1", "broker-3", "broker-1", 1_500_000, "1518750.00", 0)
     agree("DUE-1", "broker-1", "broker-2", 700, "70878.50", 5)
+    agree("2026/07 50%", "broker-4", "broker-2", 1, "101.25", 5)
     agree("UNMATCHED-1", "broker-1", "broker-2", 300, "30376.50", 6, both=False)
     income = {"asset": BOND, "kind": "interest", "money": CASH, "record_day": day(20), "payment_day": day(30)}
     market.announce_action(by="CCDC", per=100, amount=100, rate="3%", days=1, year_days=2, **income).check()
@@ -67,4 +71,4 @@ def play(cluster: sync.Cluster) -> None:
     market.agree_contract(by="broker-1", other="broker-2", terms=terms.encode()).check()
     frozen = {"party": "broker-4", "asset": SHARE, "quantity": "all", "document": "5a" * 32}
     market.order(authority="CSRC", approver="CBIRC", power="freeze", catches_later="on", **frozen).check()
-    cluster.advance(timedelta(hours=23, minutes=59))
+    cluster.advance(timedelta(days=1))

@@ -1,0 +1,33 @@
+"""``python -m p2pledger.web FOLDER DESCRIPTOR``: the interface of a node on a socket that listens already.
+
+``beside.py`` starts it. It ends when its input does, so it never outlives who started it.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+import threading
+from pathlib import Path
+
+import trio
+
+from p2pledger.web.serving import give_way, serve
+
+__all__ = ["main"]
+
+
+def _end_with_input() -> None:
+    os.read(sys.stdin.fileno(), 1)
+    os._exit(0)
+
+
+def main() -> None:
+    give_way()
+    threading.Thread(target=_end_with_input, daemon=True).start()
+    trio.run(serve, Path(sys.argv[1]), socket.socket(fileno=int(sys.argv[2])), lambda address: None, trio.sleep_forever)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,205 @@
+"""Drafts: transactions that wait here while people sign them one after the other.
+
+Who has to sign is asked of the ledger, whatever an uploaded file claims. Only one of these signers may leave a draft
+here or decline it. Whoever may read one of their accounts sees it. No secret key ever comes to this process.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import Annotated, Any, Final
+
+from p2pledger.api.drafts import Draft
+from p2pledger.api.references import INSTRUCTION
+from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.field_types import Account, Digest, PublicKey, Signature
+from p2pledger.primitives.forms import OPTIONAL
+from p2pledger.web.chain import OperationLine, operation_lines
+from p2pledger.web.errands import Errand, File
+from p2pledger.web.look import NO_KEY, Look
+from p2pledger.web.resources import BYTES, JSON, Resource, do
+from p2pledger.web.submitting import OutcomeAnswer, Seconds, delivered
+from p2pledger.web.tray import Waiting
+
+__all__ = ["RESOURCES"]
+
+_MOST_OPERATIONS: Final = 256
+_TOKEN: Final = "the token of one who has to sign: p2pledger web token --as NAME"
+
+
+@dataclass(frozen=True, slots=True)
+class SignerLine:
+    """An account that has to sign. ``keys`` are those whose signatures count and are not there yet."""
+
+    account: bytes
+    has_signed: bool
+    keys: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class DraftAnswer:
+    """A transaction that waits for signatures. ``message`` is what a key has to sign (Ed25519). ``valid_until`` is a
+    height; ``max_fee`` is in smallest units of the native money."""
+
+    id: bytes
+    proposer: bytes
+    valid_until: int
+    fee_payer: bytes
+    max_fee: str
+    operations: tuple[OperationLine, ...]
+    signers: tuple[SignerLine, ...]
+    is_complete: bool
+    message: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Drafts:
+    lines: tuple[DraftAnswer, ...]
+
+
+def _answer(waiting: Waiting) -> DraftAnswer:
+    found = waiting.draft
+    body, there = found.transaction, found.signatures
+    signers = [
+        SignerLine(account, policy.satisfied_by(there), tuple([key for key, _ in policy.keys if key not in there]))
+        for account, policy in found.asked.items()
+    ]
+    terms = body.valid_until, body.fee_payer, str(body.max_fee), operation_lines(body.operations, found.names)
+    return DraftAnswer(found.id, waiting.proposer, *terms, tuple(signers), not found.missing, body.message)
+
+
+def _visible(errand: Errand, look: Look, identifier: bytes = b"") -> list[Waiting]:
+    return [one for one in errand.tray.waiting(look, identifier) if look.scope.may_read_any(one.draft.asked)]
+
+
+def _one(errand: Errand, look: Look, identifier: bytes) -> Waiting:
+    for found in _visible(errand, look, identifier):
+        return found
+    hint = "It may have been sent or declined, or have expired"
+    raise InvalidInput(f"no draft {identifier.hex()} waits here for you", hint=hint, code="unknown_draft")
+
+
+def _signer(found: Draft, keys: Collection[bytes]) -> bytes | None:
+    """The first account that has to sign and has one of these keys."""
+    shown = set(keys) - {NO_KEY}
+    return next((one for one, policy in found.asked.items() if any(key in shown for key, _ in policy.keys)), None)
+
+
+async def drafts(errand: Errand, who: Annotated[Account, OPTIONAL] = b"") -> Drafts:
+    """The drafts that wait here; ``who``: for the signature of this party or account."""
+
+    def listed(look: Look) -> Drafts:
+        lines = [_answer(one) for one in _visible(errand, look)]
+        if who:
+            own = look.read.accounts(who)
+            lines = [line for line in lines if any(one.account in own and not one.has_signed for one in line.signers)]
+        return Drafts(tuple(lines))
+
+    return await errand.look(listed)
+
+
+async def draft(errand: Errand, id: Digest) -> DraftAnswer:
+    """One draft, in words, and who has yet to sign it."""
+    return await errand.look(lambda look: _answer(_one(errand, look, id)))
+
+
+async def draft_file(errand: Errand, id: Digest) -> File:
+    """The file of a draft, for p2pledger draft sign."""
+    return await errand.look(lambda look: File(f"{id.hex()[:16]}.draft", _one(errand, look, id).draft.encode()))
+
+
+async def propose(errand: Errand) -> DraftAnswer:
+    """Leave a draft for others to sign: the file of one, or in JSON the operations that it shall have. It needs the
+    token or the signature of one who has to sign. A copy of a draft that is here adds its signatures."""
+    made = None
+    if errand.body.removeprefix(b"\xef\xbb\xbf").lstrip()[:1] in (b"{", b"["):
+        made = await errand.desk.drafted(await errand.look(lambda look: _operations(look, errand.body)))
+
+    def keep(look: Look) -> DraftAnswer:
+        found = _as_the_ledger_asks(look, made or Draft.decode(errand.body))
+        signer = _signer(found, [look.scope.key]) or _signer(found, found.signatures)
+        if signer is None:
+            hint = f"Sign the file first, or send {_TOKEN}"
+            raise InvalidInput("only its signers may leave a draft here", hint=hint, code="not_entitled")
+        return _answer(errand.tray.put(look, holder_of(look.read.books, signer), found))
+
+    return await errand.look(keep)
+
+
+def _as_the_ledger_asks(look: Look, given: Draft) -> Draft:
+    body, asked = given.check(look.past.genesis.network_id, look.height).transaction, {}
+    needed = look.view("signers", tuple([encode(one.values()) for one in body.operations])).accounts
+    for account in (body.fee_payer, *needed):
+        row = look.read.books.account(account)
+        if row is None:
+            raise InvalidInput(f"there is no account {account.hex()} that could sign", code="unknown_account")
+        asked[account] = row.policy
+    return Draft(body, asked, given.signatures, look.names)
+
+
+def _operations(look: Look, body: bytes) -> list[tuple[str, dict[str, Any]]]:
+    """From ``{"operations": [{"operation": "transfer", "fields": {...}}]}``."""
+    try:
+        found = [(line["operation"], dict(line["fields"].items())) for line in json.loads(body)["operations"]]
+        if len(found) > _MOST_OPERATIONS or not all(type(name) is str for name, _ in found):
+            raise ValueError(f"there are at most {_MOST_OPERATIONS} operations, each named by a text")
+        json.dumps(found, ensure_ascii=False).encode()  # JSON can write half of a character, and UTF-8 cannot.
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
+        hint = 'Write {"operations": [{"operation": "transfer", "fields": {"source": "broker-1", ...}}]}'
+        raise InvalidInput("these are no operations", why=ascii(error)[:200], hint=hint, code="malformed") from None
+    if look.scope.key == NO_KEY:
+        raise InvalidInput("only its signers may leave a draft here", hint=f"Send {_TOKEN}", code="not_entitled")
+    for _, fields in found:
+        # The node would look a reference up with its operator's rights, and so tell of the trades of others.
+        if INSTRUCTION in fields and not look.scope.reads_all:
+            named = str(fields[INSTRUCTION])
+            if not re.fullmatch("[0-9a-fA-F]{64}", named):
+                hint = "In a closed network give the 64 digits; /api/v1/instructions?reference= finds them"
+                raise InvalidInput(f"{named[:80]!r} is no identifier", hint=hint, code="bad_field")
+    return found
+
+
+async def sign(errand: Errand, id: Digest, key: PublicKey, signature: Signature) -> DraftAnswer:
+    """Add a signature to a draft, made elsewhere by this key over its message."""
+
+    def add(look: Look) -> DraftAnswer:
+        found = _one(errand, look, id)
+        signed = Draft(found.draft.transaction, found.draft.asked, {key: signature}, look.names)
+        return _answer(errand.tray.put(look, found.proposer, signed))
+
+    return await errand.look(add)
+
+
+async def decline(errand: Errand, id: Digest) -> DraftAnswer:
+    """Take a draft away from here, as one of its signers. Signatures in copies stay valid until it expires."""
+
+    def remove(look: Look) -> DraftAnswer:
+        found = _one(errand, look, id)
+        if _signer(found.draft, [look.scope.key]) is None:
+            raise InvalidInput("only its signers may decline a draft", hint=f"Send {_TOKEN}", code="not_entitled")
+        errand.tray.remove(id)
+        return _answer(found)
+
+    return await errand.look(remove)
+
+
+async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnswer:
+    """Hand in a draft that all have signed, and wait so many seconds until it is final."""
+    return await delivered(errand, await errand.look(lambda look: _one(errand, look, id).draft.signed), seconds)
+
+
+_TAG: Final = "Drafts"
+RESOURCES: Final[tuple[Resource, ...]] = (
+    do("GET", "/drafts", drafts, _TAG),
+    do("POST", "/drafts", propose, _TAG, BYTES, JSON),
+    do("GET", "/drafts/{id}", draft, _TAG),
+    do("DELETE", "/drafts/{id}", decline, _TAG),
+    do("GET", "/drafts/{id}/file", draft_file, _TAG),
+    do("POST", "/drafts/{id}/signatures", sign, _TAG),
+    do("POST", "/drafts/{id}/submission", send, _TAG),
+)

@@ -1,0 +1,148 @@
+"""Settlement instructions: all of them, those that are open, those that need somebody, and one with its steps."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import Annotated, Final
+
+from p2pledger.ledger import queries
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.dealings.instructions import InstructionRow, Matched, legs_of
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.field_types import Account, Reference
+from p2pledger.primitives.forms import OPTIONAL, within
+from p2pledger.primitives.statements import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
+from p2pledger.web.look import Look
+from p2pledger.web.resources import Limit, Resource, read
+from p2pledger.web.searching import instruction_named
+from p2pledger.web.votes import Step, steps_of
+
+__all__ = ["RESOURCES", "open_of"]
+
+MaybeAccount = Annotated[Account, OPTIONAL]
+Word = Annotated[str, within(0, 35)]
+AfterDue = Annotated[bytes, within(0, 41)]
+_QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
+_IN_TIME: Final = ("", "FUTU", "CYCL")
+"""Codes of instructions that only wait for their time."""
+
+
+@dataclass(frozen=True, slots=True)
+class InstructionAnswer:
+    """``forecast`` says what settling it would give; null once that is done. ``steps`` are those that it has reached,
+    of entry, matched, irrevocable and final. ``block_steps`` are those of the block that settled it."""
+
+    instruction: InstructionReasons
+    forecast: Forecast | None
+    steps: tuple[MomentLine, ...]
+    block_steps: tuple[Step, ...]
+
+
+def instructions(
+    look: Look,
+    party: MaybeAccount = b"",
+    by: MaybeAccount = b"",
+    reference: Word = "",
+    settlement: Word = "",
+    code: Word = "",
+    after: Annotated[Reference, OPTIONAL] = b"",
+    limit: Limit = 100,
+) -> ReasonList:
+    """Instructions, each with why it is where it is: those in which ``party`` takes part, that ``by`` made, that have
+    this reference, this status of settlement (pending, failing, settled) or this code."""
+    if settlement not in ("", "pending", "failing", "settled"):
+        hint = "Write pending, failing or settled"
+        raise InvalidInput(f"{settlement!r} is no status of settlement", hint=hint, code="bad_field")
+    lines: list[ReasonLine] = []
+    while True:
+        page: ReasonList = look.view("instruction_list", party, by, reference, after, limit)
+        lines += [one for one in page.lines if settlement in ("", one.line.settlement) and code in ("", one.line.code)]
+        if len(lines) > limit:
+            return ReasonList(tuple(lines[:limit]), lines[limit - 1].line.id)
+        if len(lines) == limit or not page.next or look.is_late:
+            return ReasonList(tuple(lines), page.next)
+        after = page.next
+
+
+def open_of(look: Look, accounts: Collection[bytes], after: bytes = b"") -> Iterator[tuple[bytes, InstructionReasons]]:
+    """The open trades that the reader may know, each once, with its key in the queue of due work. With ``accounts``
+    only theirs, as their own side instructed them. Settled instructions have left that queue, so they cost nothing."""
+    books = look.read.books
+    for key, _ in queries.rows(look.read.version, Table.DUE, after=after or None):
+        item = DueItem.of(key)
+        row = books.row(InstructionRow, item.reference) if item.kind in _QUEUED else None
+        if row is None or not row.is_open or not row.is_principal:
+            continue
+        if accounts and row.by not in accounts and row.counterparty not in accounts:
+            if not any(leg.giver in accounts or leg.taker in accounts for leg in legs_of(books, item.reference)):
+                continue
+        own = row.pair if row.pair and row.counterparty in accounts else item.reference
+        try:
+            yield key, look.view("instruction_reasons", own)
+        except InvalidInput as refusal:
+            if refusal.code != "not_entitled":
+                raise
+
+
+def _queue(look: Look, party: bytes, after: bytes, limit: int, *, is_stuck: bool) -> ReasonList:
+    accounts = set(look.read.accounts(party)) if party else set()
+
+    def lines() -> Iterator[tuple[bytes, ReasonLine]]:
+        for key, found in open_of(look, accounts, after):
+            line = found.told.line
+            code = next((side.code for side in found.sides if side.account in accounts), line.code)
+            if (line.settlement == "failing" or code not in _IN_TIME) is is_stuck:
+                yield key, ReasonLine(replace(line, code=code), found.why)
+
+    page = list(islice(lines(), limit + 1))
+    return ReasonList(tuple([line for _, line in page[:limit]]), page[limit - 1][0] if len(page) > limit else b"")
+
+
+def exceptions(look: Look, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
+    """Trades that fail or need somebody, each once and with its reason, the most urgent first."""
+    return _queue(look, party, after, limit, is_stuck=True)
+
+
+def due(look: Look, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
+    """Trades that only wait for their time, each once, the next to settle first."""
+    return _queue(look, party, after, limit, is_stuck=False)
+
+
+def instruction(look: Look, instruction: Annotated[str, within(1, 64)]) -> InstructionAnswer:
+    """One instruction, by its identifier or reference: its steps, why it is where it is for each side, who lacks what,
+    and what settling it would give."""
+    identifier = instruction_named(look, instruction)
+    found: InstructionReasons = look.view("instruction_reasons", identifier)
+    line, steps = found.told.line, [moment for moment in found.told.moments if moment.height]
+    forecast: Forecast | None = None
+    if line.processing in ("pending", "accepted") and line.settlement != "settled":
+        forecast = look.view("forecast", identifier)
+    if line.matching == "matched":
+        steps.insert(1, _matched(look, identifier))
+    final = next((step.height for step in steps if step.name == "final"), 0)
+    return InstructionAnswer(found, forecast, tuple(steps), steps_of(look, look.block(final).header) if final else ())
+
+
+def _matched(look: Look, identifier: bytes) -> MomentLine:
+    """The row does not say when it was matched, but its past does."""
+
+    def is_matched(height: int) -> bool:
+        row = Books(look.past.index.at(height)).row(InstructionRow, identifier)
+        return row is not None and row.matched is Matched.MATCHED
+
+    height = bisect_left(range(look.height), True, key=is_matched)
+    return MomentLine("matched", height, look.past.index.time_at(height) or 0)
+
+
+_TAG: Final = "Instructions"
+RESOURCES: Final[tuple[Resource, ...]] = (
+    read("/instructions", instructions, _TAG),
+    read("/instructions/{instruction}", instruction, _TAG),
+    read("/exceptions", exceptions, _TAG),
+    read("/due", due, _TAG),
+)

@@ -1,0 +1,130 @@
+"""The consolidated feed and the reports (docs/reports.md), each as far as its reader may know.
+
+A report ends at the height of the answer (``at``). ``first`` is the height, moment or day with which it begins.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from itertools import groupby, islice
+from typing import Annotated, Final
+
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.field_types import Account
+from p2pledger.primitives.forms import OPTIONAL, within
+from p2pledger.reports.exposure import Exposure, exposures
+from p2pledger.reports.fails import Fail, FailGroup, fails, grouped
+from p2pledger.reports.names import find_assets
+from p2pledger.reports.period import period_of
+from p2pledger.reports.trades import Trade, trades
+from p2pledger.reports.transaction_report import FIELDS, ReportedTrade, ReportField, transaction_report
+from p2pledger.reports.venues import VenueTimes, venue_times
+from p2pledger.web.look import Look
+from p2pledger.web.resources import Limit, Offset, Resource, page_of, read
+
+__all__ = ["RESOURCES"]
+
+MaybeAccount = Annotated[Account, OPTIONAL]
+Word = Annotated[str, within(0, 40)]
+
+
+@dataclass(frozen=True, slots=True)
+class Feed:
+    lines: tuple[Trade, ...]
+    next: str
+
+
+@dataclass(frozen=True, slots=True)
+class Venues:
+    lines: tuple[VenueTimes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Fails:
+    """``groups`` are of all fails, not only of this page."""
+
+    groups: tuple[FailGroup, ...]
+    lines: tuple[Fail, ...]
+    next: int
+
+
+@dataclass(frozen=True, slots=True)
+class Exposures:
+    lines: tuple[Exposure, ...]
+    next: int
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionReport:
+    """``fields`` says of each field of the report whether the ledger knows it."""
+
+    fields: tuple[ReportField, ...]
+    lines: tuple[ReportedTrade, ...]
+    next: str
+
+
+def _before(look: Look, first: str) -> int:
+    return period_of(look.past, first)[0]
+
+
+def _assets(look: Look, text: str) -> bytes:
+    return find_assets(look.read.books, text) if text else b""
+
+
+def feed(
+    look: Look,
+    asset: Word = "",
+    venue: MaybeAccount = b"",
+    party: MaybeAccount = b"",
+    first: Word = "",
+    after: Word = "",
+    limit: Limit = 100,
+) -> Feed:
+    """The settled trades of all venues, the newest first. ``asset``: an ISIN, with or without its register."""
+    cursor = re.fullmatch("([0-9]{1,12})-([0-9]{1,9})", after or f"{look.height}-0")
+    if cursor is None:
+        raise InvalidInput(f"{after!r} is no cursor", hint="Follow next of the page before", code="bad_cursor")
+    top, seen = min(int(cursor[1]), look.height), int(cursor[2])
+    wanted = {"asset": _assets(look, asset), "venue": venue, "party": party}
+    found = trades(look.past, look.reading(top), _before(look, first), newest_first=True, **wanted)
+    numbered = (pair for _, those in groupby(found, lambda trade: trade.height) for pair in enumerate(those))
+    page = list(islice((pair for pair in numbered if pair[1].height < top or pair[0] >= seen), limit + 1))
+    further = f"{page[-1][1].height}-{page[-1][0]}" if len(page) > limit else ""
+    return Feed(tuple([trade for _, trade in page[:limit]]), further)
+
+
+def venues_report(look: Look, first: Word = "") -> Venues:
+    """How long each venue waits until it is told the outcome of an instruction."""
+    return Venues(venue_times(look.past, look.read, _before(look, first)))
+
+
+def fails_report(look: Look, first: Word = "", after: Offset = 0, limit: Limit = 100) -> Fails:
+    """What is failing, by number and value, party, reason and age. With ``first`` also the fails that ended since."""
+    found = fails(look.past, look.read, _before(look, first) if first else None)
+    return Fails(grouped(found), *page_of(found, after, limit))
+
+
+def exposure_report(
+    look: Look, party: MaybeAccount = b"", asset: Word = "", after: Offset = 0, limit: Limit = 100
+) -> Exposures:
+    """What parties owe each other, asset by asset."""
+    return Exposures(*page_of(exposures(look.read, party=party, asset=_assets(look, asset)), after, limit))
+
+
+def transactions_report(
+    look: Look, party: MaybeAccount = b"", first: Word = "", after: Word = "", limit: Limit = 100
+) -> TransactionReport:
+    """The ledger's part of a regulator's transaction report (MiFIR RTS 22), the newest trade first."""
+    page = feed(look, party=party, first=first, after=after, limit=limit)
+    return TransactionReport(FIELDS, tuple(transaction_report(look.read, page.lines, party=party)), page.next)
+
+
+_TAG: Final = "Reports"
+RESOURCES: Final[tuple[Resource, ...]] = (
+    read("/trades", feed, _TAG),
+    read("/reports/venues", venues_report, _TAG),
+    read("/reports/fails", fails_report, _TAG),
+    read("/reports/exposure", exposure_report, _TAG),
+    read("/reports/transactions", transactions_report, _TAG),
+)

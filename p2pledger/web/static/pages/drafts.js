@@ -1,0 +1,112 @@
+// Drafts that wait for signatures; and one of them, to read, sign and send.
+
+import { address, go, reload } from "../address.js";
+import { get, getBytes, part, send, token } from "../api.js";
+import { h } from "../dom.js";
+import { canSign, signatureFor, signer } from "../keys.js";
+import { account, link, short, text } from "../links.js";
+import { acting, block, empty, heading, keyChooser, mark, record, save, section, table } from "../parts.js";
+import { number, said, t } from "../words.js";
+import { operationBlocks } from "./transaction.js";
+
+export default async function ({ page, id }) {
+  return page === "drafts" || !id ? all() : one(id);
+}
+
+/** Drafts are no part of the ledger: they have no past. */
+export const waitingDrafts = (who = "") => get("drafts", { who, at: "" });
+
+const missing = (draft) => draft.signers.filter((each) => !each.has_signed);
+const waitsForReader = (draft) => missing(draft).some((each) => each.keys.includes(signer()?.key));
+const state = (draft) =>
+  draft.is_complete ? mark("good", t("draft.complete")) : waitsForReader(draft) ? mark("warn", t("draft.yours")) : mark("wait", t("draft.waiting"));
+
+export const draftTable = ({ lines }) =>
+  lines.length ? table({
+    caption: t("menu.drafts"),
+    rows: lines,
+    columns: [
+      { head: t("draft"), cell: (draft) => link(address("draft", draft.id), short(draft.id)) },
+      { head: t("operations"), cell: (draft) => draft.operations.map((each) => said("operation", each.operation)).join(", ") },
+      { head: t("draft.proposer"), cell: (draft) => account(draft, "proposer") },
+      { head: t("draft.missing"), cell: (draft) => missing(draft).map((each) => h("div", {}, account(each))) },
+      { head: t("state"), cell: state },
+    ],
+  }) : empty(t("draft.none"));
+
+function upload(label) {
+  const result = h("div", {});
+  const chosen = acting(result, async ({ files: [file] }) => {
+    if (file) go(address("draft", (await send("POST", "drafts", {}, file)).id));
+  });
+  return [h("label", {}, label, h("input", { type: "file", name: "draft", onchange: chosen })), result];
+}
+
+async function all() {
+  return {
+    title: t("menu.drafts"),
+    body: [
+      heading("", t("menu.drafts")),
+      h("div", { class: "sections" },
+        await section(t("draft.waiting"), waitingDrafts, draftTable, { wide: true }),
+        block(t("draft.add"), h("div", { class: "fields" }, h("p", {}, t("draft.about")), upload(t("draft.file"))), { wide: true })),
+    ],
+  };
+}
+
+async function one(id) {
+  const draft = await get(`drafts/${part(id)}`, { at: "" });
+  const result = h("div", {});
+  const download = acting(result, async () => save(await getBytes(`drafts/${draft.id}/file`), `${draft.id.slice(0, 16)}.draft`));
+  return {
+    title: `${t("draft")} ${draft.id.slice(0, 12)}`,
+    body: [
+      heading(t("draft"), short(draft.id), state(draft)),
+      h("div", { class: "sections" },
+        operationBlocks(draft.operations),
+        block(t("draft.signatures"), [
+          record(draft.signers.map((each) => [account(each), each.has_signed ? mark("good", t("draft.signed")) : mark("wait", t("not_yet"))])),
+          actions(draft),
+        ]),
+        block(t("draft.terms"), record([
+          [t("draft.proposer"), account(draft, "proposer")],
+          [t("draft.fee"), [number(draft.max_fee), " · ", account(draft, "fee_payer")]],
+          [t("draft.valid_until"), number(draft.valid_until)],
+          [t("identifier"), h("code", {}, draft.id)],
+        ])),
+        !draft.is_complete && block(t("draft.elsewhere"), h("div", { class: "fields" },
+          h("p", {}, t("draft.elsewhere.how"), " ", h("code", {}, "p2pledger draft sign")),
+          h("button", { type: "button", onclick: download }, t("draft.download")), result,
+          upload(t("draft.signed_file"))), { wide: true })),
+    ],
+  };
+}
+
+function actions(draft) {
+  const path = `drafts/${draft.id}`;
+  const result = h("div", { role: "status" });
+  const button = (name, kind, work) => h("button", { type: "button", name, class: kind, onclick: acting(result, work) }, t(`draft.${name}`, { name: signer()?.name }));
+  const sign = async () => {
+    await send("POST", `${path}/signatures`, { key: signer().key, signature: await signatureFor(draft.id) });
+    reload();
+  };
+  const submit = async () => {
+    const outcome = await send("POST", `${path}/submission`);
+    if (outcome.state === "final") return go(address("transaction", outcome.id, { at: null }), { replace: true });
+    return h("p", { class: "notice" }, outcome.state === "pending" ? t("draft.pending") : text(outcome.reason));
+  };
+  const decline = async () => {
+    if (!confirm(t("draft.decline.sure"))) return;
+    await send("DELETE", path);
+    go(address("drafts"), { replace: true });
+  };
+  const needsKey = !draft.is_complete && !waitsForReader(draft);
+  return h("div", { class: "fields" },
+    needsKey && signer() && h("p", { class: "why" }, t("draft.not_yours", { name: signer().name })),
+    needsKey && (canSign() ? keyChooser() : h("p", { class: "why" }, t("problem.cannot_sign"))),
+    h("div", { class: "buttons" },
+      waitsForReader(draft) && button("sign", "first", sign),
+      draft.is_complete && button("send", "first", submit),
+      token() && button("decline", null, decline)),
+    result);
+}

@@ -1,0 +1,48 @@
+// The statement of account of a party: opening balances, movements and closing balances.
+
+import { address } from "../address.js";
+import { get, part } from "../api.js";
+import { h } from "../dom.js";
+import { account, asset, block as blockLink, link, reference, text } from "../links.js";
+import { dayChooser, empty, heading, mark, section, table } from "../parts.js";
+import { amount, said, t, time } from "../words.js";
+
+export default async function ({ id, parameters }) {
+  const party = await get(`parties/${part(id)}`);
+  const days = { first: parameters.get("first") ?? party.at.time.slice(0, 10), last: parameters.get("last") ?? "" };
+  return {
+    title: `${t("statement")} ${party.name}`,
+    body: [
+      heading(t("statement"), link(address("member", id), text(party.name || id))),
+      dayChooser(days),
+      h("div", { class: "sections" }, await section("", () => get(`parties/${part(id)}/statement`, { ...days, at: "" }), statement)),
+    ],
+  };
+}
+
+const place = () => [
+  { head: t("account"), cell: (line) => account(line) },
+  { head: t("asset"), cell: (line) => [asset(line.asset), line.bucket !== "free" && h("span", { class: "why" }, said("bucket", line.bucket))] },
+];
+
+const statement = ({ adds_up, balances, lines }) => [
+  h("h2", {}, t("statement.balances"), " ", adds_up ? mark("good", t("statement.adds_up")) : mark("bad", t("statement.differs"))),
+  table({
+    caption: t("statement.balances"),
+    rows: balances,
+    columns: [...place(), ...["opening", "moved", "closing"].map((name) => ({ head: t(`statement.${name}`), cell: (line) => amount(line[name]), number: true }))],
+  }),
+  h("h2", {}, t("statement.moved")),
+  lines.length ? table({
+    caption: t("statement.moved"),
+    rows: lines,
+    columns: [
+      { head: t("time"), cell: (line) => blockLink(line.height, time(line.time)), by: (line) => line.height },
+      ...place(),
+      { head: t("about"), cell: (line) => [reference("transaction", line.transaction, line.what), h("span", { class: "why" }, text(line.reference))] },
+      { head: t("counterparty"), cell: (line) => text(line.counterparty) },
+      { head: t("amount"), cell: (line) => amount(line.amount), number: true },
+      { head: t("balance"), cell: (line) => amount(line.balance), number: true },
+    ],
+  }) : empty(t("statement.none")),
+];
