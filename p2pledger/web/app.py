@@ -29,6 +29,7 @@ from p2pledger.web import (
     ladder,
     market,
     members,
+    messages,
     network,
     proofs,
     reports,
@@ -64,6 +65,7 @@ RESOURCES: Final = (
     *statements.RESOURCES,
     *instructions.RESOURCES,
     *contracts.RESOURCES,
+    *messages.RESOURCES,
     *reports.RESOURCES,
     *searching.RESOURCES,
     *submitting.RESOURCES,
@@ -157,7 +159,8 @@ def _next(resource: Resource, answer: Any, given: Mapping[str, str], look: Look,
     if not answer.next:
         return None
     asked = {name: text for name, text in given.items() if f"{{{name}}}" not in resource.path}
-    return f"{path}?{urlencode({**asked, 'after': plain_of(answer.next), 'at': look.height})}"
+    at = {} if resource.is_errand else {"at": look.height}
+    return f"{path}?{urlencode({**asked, 'after': plain_of(answer.next), **at})}"
 
 
 def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, *, at_once: int) -> ASGIApp:

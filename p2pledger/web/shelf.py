@@ -20,11 +20,10 @@ from p2pledger.server.config import load_config, load_genesis, load_keypair
 from p2pledger.server.index.past import NotKept, Past
 from p2pledger.storage.errors import DamagedStore, StorageFailed
 from p2pledger.storage.tables import CHAIN_FILE
-from p2pledger.web.beside import folder_of
 from p2pledger.web.look import ANSWER_S, NO_KEY, Look
 from p2pledger.web.tokens import Token
 
-__all__ = ["Shelf", "folder_of", "height_of"]
+__all__ = ["Shelf", "height_of"]
 
 _INDEX_WITHIN_S: Final = 3.0
 

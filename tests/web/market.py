@@ -1,11 +1,15 @@
 """A market with something of everything, for whoever looks at it: trades, one that fails, one that waits for the other
 side, income, a contract, an order of authority, and names that try to be more than names."""
 
+from contextlib import closing
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from p2pledger import sync
-from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.cluster.consortium import MemberPlan, load_genesis
 from p2pledger.contracts.terms import Terms
+from p2pledger.iso20022.inbox import Inbox
+from p2pledger.primitives.names import account_named
 
 BOND = "CND100000017@CSDC"
 SHARE = "CNE100000007@CSDC"
@@ -50,6 +54,21 @@ def play(cluster: sync.Cluster) -> None:
     agree("DUE-1", "broker-1", "broker-2", 700, "70878.50", 5)
     agree("2026/07 50%", "broker-4", "broker-2", 1, "101.25", 5)
     agree("UNMATCHED-1", "broker-1", "broker-2", 300, "30376.50", 6, both=False)
+    legs = [f"broker-5,broker-6,{SHARE},40", f"broker-6,broker-5,{CASH},480"]
+    terms_of_venue = {
+        "origin": "venue",
+        "reference": "VENUE-1",
+        "trade_day": day(0),
+        "settle_day": day(0),
+        "tolerance": 0,
+    }
+    market.set_venue(by="CSDC", asset=SHARE, venue="VENUE-A", on=True).check()
+    market.instruct(by="VENUE-A", leg_count=2, legs=legs, **terms_of_venue).check()
+    [sent] = ledger.portal.call(partial(ledger.inner.client.instruction_list, reference="VENUE-1")).statement.lines
+    digest = ledger.portal.call(ledger.inner.client.instruction, sent.line.id).statement.digest
+    for side in ("broker-5", "broker-6"):
+        market.affirm(account=side, instruction="VENUE-1", legs=digest).check()
+    market.settle(by="broker-5", instruction="VENUE-1").check()
     income = {"asset": BOND, "kind": "interest", "money": CASH, "record_day": day(20), "payment_day": day(30)}
     market.announce_action(by="CCDC", per=100, amount=100, rate="3%", days=1, year_days=2, **income).check()
     terms = Terms.read(
@@ -71,4 +90,8 @@ def play(cluster: sync.Cluster) -> None:
     market.agree_contract(by="broker-1", other="broker-2", terms=terms.encode()).check()
     frozen = {"party": "broker-4", "asset": SHARE, "quantity": "all", "document": "5a" * 32}
     market.order(authority="CSRC", approver="CBIRC", power="freeze", catches_later="on", **frozen).check()
+    with closing(Inbox(cluster.directory, load_genesis(cluster.directory).network_id)) as inbox:
+        for name in ("MSG-1", "MSG-2"):
+            number = inbox.receive(name.encode(), f"/incoming/{name}.xml").number
+            inbox.mark_failed(number, name, account_named("broker-2"), "DSEC", f"there is no security {MARKUP}")
     cluster.advance(timedelta(days=1))

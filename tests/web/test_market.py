@@ -100,9 +100,18 @@ def test_the_feed_comes_in_pages_also_within_a_block(market: Cluster, explorer: 
     ]
 
 
+def test_refused_messages_come_without_the_folder_of_their_file(explorer: Web) -> None:
+    lines = paged(explorer, "exceptions/messages?limit=1")
+    assert [(line["file"], line["account_name"]) for line in lines] == [
+        ("MSG-1.xml", "broker-2"),
+        ("MSG-2.xml", "broker-2"),
+    ]
+
+
 def test_reports(explorer: Web) -> None:
     [fail] = explorer.get("reports/fails")["lines"]
     assert (fail["reference"], fail["parties"], fail["value"]) == ("SHORT-1", ["broker-3"], "1518750.00")
+    assert [(line["venue"], line["settled"]) for line in explorer.get("reports/venues")["lines"]] == [("VENUE-A", 1)]
     owed = paged(explorer, "reports/exposure?party=broker-3&limit=1")
     assert {(line["debtor"], line["gross"]) for line in owed} == {("broker-3", "1500000"), ("broker-1", "1518750.00")}
 

@@ -224,5 +224,5 @@ const compare = (one, other) =>
 export async function pages(path, parameters = {}, field = "lines") {
   const answer = await get(path, parameters);
   const next = answer.next && Object.fromEntries(new URL(answer.next, location.href).searchParams);
-  return { rows: answer[field], more: next ? () => pages(path, next, field) : null, answer };
+  return { rows: answer[field], more: next ? () => pages(path, { ...parameters, ...next }, field) : null, answer };
 }

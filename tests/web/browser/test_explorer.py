@@ -39,7 +39,7 @@ PAGES = (
         ("?members", ["broker-1", "regulator", FUND]),
         ("?member=broker-3", ["Cover what is missing", "LACK broker-3 lacks 500,000", "10,000,000.00"]),
         ("?member=broker-1", ["Cash ladder", "1,518,750.00", "Waiting for your signature", "DUE-1"]),
-        ("?exceptions", ["SHORT-1", "Fails", "UNMATCHED-1", "CMIS"]),
+        ("?exceptions", ["SHORT-1", "Fails", "UNMATCHED-1", "CMIS", "MSG-1", "DSEC", MARKUP]),
         ("?instruments", [BOND, "Government bond"]),
         (f"?instrument={SHARE}", [FUND, "3.13 %", "Freeze"]),
         (f"?instrument={BOND}", ["Interest", "100.00 CNY@ICBC for each 100 × 3%"]),

@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { account, instruction, text } from "../links.js";
 import { empty, heading, mark, pages, section, table } from "../parts.js";
 import { instructionState } from "../states.js";
-import { language, said, t } from "../words.js";
+import { language, said, t, time } from "../words.js";
 
 /** Shows a page of instructions, here and on the desk of a party; `none` stands where there are none. */
 export const instructionTable = (caption, none) => ({ rows, more }) =>
@@ -24,10 +24,31 @@ export const instructionTable = (caption, none) => ({ rows, more }) =>
 const reason = (line, why) =>
   (why || line.code) && h("span", { class: "why" }, line.code && [h("code", { title: said("code", line.code) }, line.code), " "], text(why && (language() === "en" || !line.code) ? why : said("code", line.code)));
 
+/** Messages are no part of the ledger: they have no past. */
+export const refusedMessages = () => pages("exceptions/messages", { at: "" });
+
+const messageTable = ({ rows, more }) =>
+  rows.length ? [
+    table({
+      caption: t("messages"),
+      rows,
+      more,
+      columns: [
+        { head: t("messages.number"), cell: (line) => String(line.number) },
+        { head: t("time"), cell: (line) => time(line.received_at) },
+        { head: t("reference"), cell: (line) => [text(line.tx_id), h("span", { class: "why" }, text(line.file))] },
+        { head: t("account"), cell: (line) => account(line) },
+        { head: t("state"), cell: (line) => [line.code && mark("bad", line.code), h("span", { class: "why" }, text(line.reason))] },
+      ],
+    }),
+    h("p", { class: "why" }, t("messages.next"), " ", h("code", {}, "p2pledger message --help")),
+  ] : empty(mark("good", t("messages.none")));
+
 export default async function ({ page, signal }) {
   const title = t(`menu.${page}`);
   const sections = page === "instructions" ? [section("", () => pages("instructions"), instructionTable(title, t("instructions.none")))] : [
     section(t("desk.fails"), () => pages("exceptions"), instructionTable(title, mark("good", t("desk.no_fails"))), { wide: true, live: signal }),
+    section(t("messages"), refusedMessages, messageTable, { wide: true, live: signal }),
   ];
   return { title, body: [heading("", title), h("div", { class: "sections" }, await Promise.all(sections))] };
 }

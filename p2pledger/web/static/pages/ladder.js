@@ -11,6 +11,7 @@ const some = (value) => Number(value ?? 0) !== 0 && amount(value);
 export const ladders = ({ lines, left_out }) => [
   lines.length ? lines.map(ladder) : empty(t("ladder.none")),
   left_out.length > 0 && h("p", { class: "notice" }, t("ladder.left_out"), left_out.map((id) => reference("contract", id))),
+  h("p", { class: "why" }, t("ladder.note")),
 ];
 
 function ladder(line) {

@@ -10,6 +10,7 @@ import { columns } from "../plots.js";
 import { duration, number, t, time } from "../words.js";
 import { blockTable } from "./blocks.js";
 import { waitingDrafts } from "./drafts.js";
+import { refusedMessages } from "./instructions.js";
 
 const PLOTTED = 60;
 const KEPT = 2000;
@@ -53,15 +54,16 @@ export default async function ({ signal }) {
   };
 }
 
-const readAlerts = () => Promise.all([get("exceptions"), get("views/money_supply"), get("views/breaks"), get("orders"), waitingDrafts()]);
+const readAlerts = () => Promise.all([get("exceptions"), get("views/money_supply"), get("views/breaks"), get("orders"), waitingDrafts(), refusedMessages()]);
 
 /** What needs somebody: each as a line that leads there. */
-function alerts([stuck, money, breaks, orders, drafts]) {
+function alerts([stuck, money, breaks, orders, drafts, messages]) {
   const failing = stuck.lines.filter(({ line }) => line.settlement === "failing").length;
   const counted = (kind, page, words, count, isMore) => count > 0 && [link(address(page), words), mark(kind, `${number(count)}${isMore ? "+" : ""}`)];
   const items = [
     counted("bad", "exceptions", t("overview.failing"), failing, stuck.next),
     counted("warn", "exceptions", t("overview.stuck"), stuck.lines.length - failing, stuck.next),
+    counted("bad", "exceptions", t("messages"), messages.rows.length, messages.more),
     ...money.lines.filter((line) => line.is_quarantined).map((line) => [asset(line.asset), mark("bad", t("quarantine"))]),
     ...breaks.lines.map((line) => [asset(line.asset), mark("bad", t("overview.break"))]),
     counted("warn", "orders", t("overview.orders"), orders.lines.filter((order) => !order.ended_at).length, orders.next),

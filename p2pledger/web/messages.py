@@ -1,0 +1,53 @@
+"""The ISO 20022 messages that did not enter the ledger: the other half of the exceptions queue (docs/messages.md)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import PurePath
+from typing import Final
+
+from p2pledger.iso20022.inbox import exceptions
+from p2pledger.web.errands import Errand
+from p2pledger.web.look import Look
+from p2pledger.web.resources import Limit, Offset, Resource, do
+
+__all__ = ["RESOURCES"]
+
+
+@dataclass(frozen=True, slots=True)
+class MessageLine:
+    """``code`` is an ISO 20022 rejection reason; empty where the message was not judged yet."""
+
+    number: int
+    received_ms: int
+    file: str
+    account: bytes
+    tx_id: str
+    code: str
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class Messages:
+    lines: tuple[MessageLine, ...]
+    next: int
+
+
+async def refused_messages(errand: Errand, after: Offset = 0, limit: Limit = 100) -> Messages:
+    """The open messages in the inbox of this node's cluster, the oldest first."""
+
+    def page(look: Look) -> Messages:
+        found = exceptions(look.directory.resolve().parent.parent, look.past.genesis.network_id, look.scope)
+        lines = [
+            MessageLine(
+                one.number, one.received_ms, PurePath(one.source).name, one.account, one.tx_id, one.code, one.reason
+            )
+            for one in found
+            if one.number > after
+        ]
+        return Messages(tuple(lines[:limit]), lines[limit - 1].number if len(lines) > limit else 0)
+
+    return await errand.look(page)
+
+
+RESOURCES: Final[tuple[Resource, ...]] = (do("GET", "/exceptions/messages", refused_messages, "Instructions"),)
