@@ -351,6 +351,7 @@ def write_rejection(
 @command
 def confirmation(
     instruction: InstructionArgument,
+    part: Annotated[int, typer.Option("--part", min=0, help="Which part, from 1 on, if it settles in parts.")] = 0,
     who: ForOption = "",
     out: OutOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -362,7 +363,9 @@ def confirmation(
     \b
     Example: p2pledger message out confirmation TRADE-1 --for broker-2
     """
-    data = _answer(lambda _, answers, side: answers.confirmation(instruction, side), who, directory, node, member, "")
+    data = _answer(
+        lambda _, answers, side: answers.confirmation(instruction, side, part), who, directory, node, member, ""
+    )
     _write(data, out)
 
 

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from p2pledger.api.client import RequestFailed
 from p2pledger.api.questions import Questions
 from p2pledger.api.references import instruction_named
-from p2pledger.iso20022.entering import instruction_id
+from p2pledger.iso20022.entering import find_instruction, instruction_id, parts_of
 from p2pledger.iso20022.inbox import Inbox, Message
 from p2pledger.iso20022.incoming import read_document, read_request
 from p2pledger.iso20022.outgoing import Recipient, confirmation, rejection, status_advice
@@ -40,21 +39,25 @@ class Answers:
         found = await self._find(text, account)
         return rejection(found) if isinstance(found, Message) else status_advice(*await self._of(found, text, account))
 
-    async def confirmation(self, text: str, account: bytes = b"") -> bytes:
-        """A sese.025. InvalidInput ``not_settled``."""
+    async def confirmation(self, text: str, account: bytes = b"", part: int = 0) -> bytes:
+        """A sese.025: for a part, counted from 1, or else for what settled last. InvalidInput ``not_settled``."""
         found = await self._find(text, account)
         if isinstance(found, Message):
             raise InvalidInput(f"{text} has not entered", why=found.reason, code="not_settled")
         reasons, recipient = await self._of(found, text, account)
-        return confirmation(reasons.told, await self._principal(reasons.told), recipient)
+        told, parts = reasons.told, await parts_of(self.client, reasons.told)
+        if not 0 <= part <= len(parts):
+            raise InvalidInput(f"{text} has no part {part}", why=f"it has {len(parts)}", code="not_settled")
+        if part:
+            return confirmation(told, parts[part - 1], recipient, "PAIN")
+        if parts and told.line.settlement != "settled":
+            hint = f"Confirm its parts with --part, from 1 to {len(parts)}"
+            raise InvalidInput(f"{text} has not settled in full", hint=hint, code="not_settled")
+        return confirmation(told, await self._principal(told), recipient, "PARC" if parts else "")
 
     async def _find(self, text: str, account: bytes) -> bytes | Message:
-        if account:
-            try:
-                return (await self.client.instruction(instruction_id(account, text))).statement.line.id
-            except RequestFailed as error:
-                if error.code != "unknown_instruction":
-                    raise
+        if account and (own := await find_instruction(self.client, instruction_id(account, text))):
+            return own.line.id
         named = [each for each in self.inbox.named(text) if self.may_see(each)]
         if account:  # The other side's TxId names the trade, too; its rejected messages do not.
             named = [each for each in named if each.account == account] or [each for each in named if each.instruction]

@@ -7,9 +7,10 @@ and refuses a used one. So a message enters once, whoever sends it, how often, a
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
 from hashlib import sha256
@@ -17,24 +18,27 @@ from typing import Final
 
 from p2pledger.api.client import Client, RequestFailed
 from p2pledger.api.ledger import Ledger, signed_by
+from p2pledger.api.questions import Questions
 from p2pledger.cluster.remote import TableReader, table_rows
 from p2pledger.iso20022.inbox import Inbox, Message
 from p2pledger.iso20022.incoming import Rejected, Request, identity_of, read_document, read_request
 from p2pledger.iso20022.settings import SETTINGS_FILE, Settings
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_texts import Names
 from p2pledger.primitives.field_words import meant
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.fails import AllowPartial, part_id
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, SetHold
 from p2pledger.primitives.names import as_known, asset_text, object_id
 from p2pledger.primitives.reasons import Reason, sentence_of
 from p2pledger.primitives.statements import InstructionStatement
 from p2pledger.primitives.transactions import Operation
 
-__all__ = ["Gateway", "Processed", "instruction_id"]
+__all__ = ["Gateway", "Processed", "find_instruction", "instruction_id", "parts_of"]
 
 _CALENDAR_TABLES: Final = (Table.REGISTERS, Table.CALENDARS)
 _CODES: Final[Mapping[int, str]] = {
@@ -56,6 +60,24 @@ def instruction_id(account: bytes, tx_id: str) -> bytes:
     return object_id(Instruct.code, account, _salt(tx_id))
 
 
+async def find_instruction(client: Questions, identifier: bytes) -> InstructionStatement | None:
+    """None where the ledger has no such instruction."""
+    try:
+        return (await client.instruction(identifier)).statement
+    except RequestFailed as error:
+        if error.code != "unknown_instruction":
+            raise
+        return None
+
+
+async def parts_of(client: Questions, whole: InstructionStatement) -> list[InstructionStatement]:
+    """The pieces that were cut from an instruction, in order."""
+    parts: list[InstructionStatement] = []
+    while part := await find_instruction(client, part_id(whole.line.id, len(parts) + 1)):
+        parts.append(part)
+    return parts
+
+
 @dataclass(frozen=True, slots=True)
 class Processed:
     """``outcome`` is entered, duplicate or queued."""
@@ -74,17 +96,20 @@ class Gateway:
     keys: Mapping[str, Keypair]
     names: Names
     calendars: TableReader
+    rules_version: int
 
     @classmethod
     async def open(cls, client: Client, inbox: Inbox, settings: Settings, keys: Mapping[str, Keypair]) -> Gateway:
         """With the names, assets and calendars of this moment."""
         tables = {table: (await table_rows(client, [table]))[1][table] for table in map(int, _CALENDAR_TABLES)}
-        return cls(client, inbox, settings, keys, await Ledger(client, ()).names(), TableReader(tables))
+        newest = Block.decode((await client.block((await client.status()).final_height)).block).header
+        names = await Ledger(client, ()).names()
+        return cls(client, inbox, settings, keys, names, TableReader(tables), newest.protocol_version)
 
     async def process(self, number: int) -> Processed:
         """Enters a message of the inbox, or notes why not. If the network fails, the error passes and it stays open."""
         message, tx_id, account = self.inbox.get(number), "", b""
-        if message.instruction and await self._instruction(message.instruction):
+        if message.instruction and await find_instruction(self.client, message.instruction):
             return Processed("duplicate", message)
         try:
             document = read_document(self.inbox.body(number))
@@ -106,6 +131,9 @@ class Gateway:
         operations: list[Operation] = [instruct]
         if request.pays and instruct.legs[-1].giver != instruct.by:
             operations.append(Affirm(instruct.id, instruct.legs[-1].giver, instruct.digest))
+        if request.allows_parts is not None and self.rules_version >= AllowPartial.rules_version:
+            own = dict.fromkeys([instruct.by, instruct.legs[-1].giver] if request.pays else [instruct.by])
+            operations += [AllowPartial(account, request.allows_parts, instruct.id) for account in own]
         if request.on_hold:
             operations.append(SetHold(instruct.id, instruct.by, True))
         payer, keypairs = await self._signers(operations, message.sender)
@@ -131,23 +159,25 @@ class Gateway:
             what = f"{sender or 'this directory'} cannot sign for the account"
             raise Rejected(what, why=error.what, code="SAFE") from None
 
-    async def _instruction(self, identifier: bytes) -> InstructionStatement | None:
-        try:
-            return (await self.client.instruction(identifier)).statement
-        except RequestFailed as error:
-            if error.code != "unknown_instruction":
-                raise
-            return None
-
     async def _is_there(self, request: Request, instruct: Instruct) -> bool:
         """Whether the ledger has this instruction. Rejected where it has another under this TxId."""
-        found = await self._instruction(instruct.id)
+        found = await find_instruction(self.client, instruct.id)
         if found is None:
             return False
-        terms = replace(instruct, calendar=found.calendar).digest, instruct.counterparty, instruct.reference
-        origin = self.inbox.origin_of(instruct.id)
+        # Parts that have settled were cut off its legs.
+        amounts: Counter[tuple[bytes, bytes, bytes]] = Counter()
+        for piece in (found, *await parts_of(self.client, found)):
+            amounts.update({(leg.giver, leg.taker, leg.asset): leg.amount for leg in piece.legs})
+        line, origin = found.line, self.inbox.origin_of(instruct.id)
         first = request if origin is None else read_request(read_document(self.inbox.body(origin.number)))
-        if terms != (found.digest, found.line.counterparty, found.line.reference) or first.on_hold != request.on_hold:
+        if origin is not None and first == request:
+            return True
+        if (
+            dict(amounts) != {(leg.giver, leg.taker, leg.asset): leg.amount for leg in instruct.legs}
+            or (line.counterparty, line.reference) != (instruct.counterparty, instruct.reference)
+            or (found.trade_day, line.settle_day) != (instruct.trade_day, instruct.settle_day)
+            or (first.on_hold, first.allows_parts) != (request.on_hold, request.allows_parts)
+        ):
             what = f"TxId {request.tx_id} was used for instruction {instruct.id.hex()[:16]}, which has other terms"
             raise Rejected(what, hint="Give a new instruction a new TxId", code="REFE")
         return True

@@ -57,6 +57,8 @@ class Request:
     trade_day: int
     settle_day: int
     on_hold: bool
+    allows_parts: bool | None
+    """None leaves it to the account's standing consent."""
     transaction_type: str
 
 
@@ -122,6 +124,7 @@ def read_request(document: Element) -> Request:
         trade_day=_day(root, "TradDtls/TradDt/Dt/", "DTRD"),
         settle_day=settle_day,
         on_hold=_text(root, "SttlmParams/HldInd/Ind") in ("true", "1"),
+        allows_parts={"PART": True, "NPAR": False}.get(_text(root, "SttlmParams/PrtlSttlmInd")),
         transaction_type=_text(root, "SttlmParams/SctiesTxTp/Cd"),
     )
 

@@ -91,12 +91,13 @@ def status_advice(found: InstructionReasons, to: Recipient) -> bytes:
     return write(ADVICE, {"SctiesSttlmTxStsAdvc": advice})
 
 
-def confirmation(told: InstructionStatement, settled: InstructionStatement, to: Recipient) -> bytes:
-    """That an instruction has settled. ``settled``: of a matched pair, the one whose legs counted.
+def confirmation(told: InstructionStatement, settled: InstructionStatement, to: Recipient, partial: str = "") -> bytes:
+    """That an instruction has settled. ``settled``: the one whose legs moved, which may be its match or its part.
 
+    ``partial``: PAIN for a part, PARC for the rest after parts.
     InvalidInput ``not_settled``; ``not_expressible`` unless it is one delivery with at most one payment.
     """
-    if told.line.settlement != "settled":
+    if settled.line.settlement != "settled":
         hint = "'p2pledger message out status' says where it stands"
         raise InvalidInput("the instruction has not settled", hint=hint, code="not_settled")
     deliveries = [leg for leg in settled.legs if isin_is_valid(_instrument(leg.asset))]
@@ -120,7 +121,7 @@ def confirmation(told: InstructionStatement, settled: InstructionStatement, to: 
         }
     face_values = {} if request and not request.is_face_amount else to.settings.face_values
     quantity = _quantity(leg.asset, leg.amount, leg.decimals, face_values)
-    final_ms = next(moment.time_ms for moment in told.moments if moment.name == "final")
+    final_ms = next(moment.time_ms for moment in settled.moments if moment.name == "final")
     content = {
         "TxIdDtls": {
             **_references(told, to),
@@ -128,6 +129,7 @@ def confirmation(told: InstructionStatement, settled: InstructionStatement, to: 
             "Pmt": "APMT" if payments else "FREE",
             "CmonId": told.line.reference,
         },
+        "AddtlParams/PrtlSttlm": partial,
         "TradDtls": {
             "TradDt/Dt/Dt": day_text(told.trade_day),
             "SttlmDt/Dt/Dt": day_text(told.line.settle_day),

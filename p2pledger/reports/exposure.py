@@ -11,13 +11,18 @@ from typing import Final
 
 from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.running import State
+from p2pledger.ledger.market.conditions.markets import MarketRow
 from p2pledger.ledger.market.dealings.contract_terms import running
 from p2pledger.ledger.market.dealings.contracts import ContractRow, pledges_of
 from p2pledger.ledger.market.dealings.instructions import InstructionRow, Matched, legs_of
+from p2pledger.ledger.market.dealings.netting.cycles import Entry, cycle_id
 from p2pledger.ledger.market.dealings.payments import Payment, PaymentStatus
+from p2pledger.ledger.market.dealings.repo import cover
+from p2pledger.ledger.market.dealings.repo.rows import AgreementRow, DebtRow, repos_under
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.instructions import concerns
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.names import asset_id
 from p2pledger.reports.names import amount_of, party_text
 
@@ -35,7 +40,7 @@ class Exposure:
     """What a creditor is owed by a debtor in one asset.
 
     ``gross`` is the sum of matched unsettled ``trades``, waiting ``payments``, the principal of ``loans`` and
-    ``overdue`` payments of contracts. ``net`` takes off what is owed the other way. ``secured`` is what the debtor has
+    repos, and ``overdue`` payments. ``net`` takes off what is owed the other way. ``secured`` is what the debtor has
     reserved or pledged for the creditor in this asset.
     """
 
@@ -55,7 +60,7 @@ def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple
     """By asset, the greatest first. ``party``: on either side. ``asset``: 16 bytes, or the 12 of an ISIN."""
     named = cache(partial(party_text, read.books))
     sums: defaultdict[tuple[str, str, bytes], Counter[str]] = defaultdict(Counter)
-    for source in (_of_instructions, _of_payments, _of_contracts):
+    for source in (_of_instructions, _of_cycles, _of_payments, _of_repos, _of_contracts):
         for creditor, debtor, owed, column, units in source(read):
             pair = named(creditor), named(debtor)
             if units and pair[0] != pair[1] and owed.startswith(asset) and (not party or named(party) in pair):
@@ -78,11 +83,40 @@ def _of_instructions(read: Reading) -> Iterator[_Claim]:
                     yield leg.taker, leg.giver, leg.asset, column, leg.amount
 
 
+def _of_cycles(read: Reading) -> Iterator[_Claim]:
+    """Where cash alone is netted, a trade counts as settled while its payment waits for the cycle to close."""
+    for _, market in read.books.rows(MarketRow, MarketRow.prefix()):
+        if market.mode is NettingMode.CASH:
+            for _, entry in read.books.rows(Entry, Entry.prefix(cycle_id(market, market.cycle))):
+                for leg in entry.legs:
+                    if read.scope.may_read_any((leg.giver, leg.taker), leg.asset):
+                        yield leg.taker, leg.giver, leg.asset, "trades", leg.amount
+
+
 def _of_payments(read: Reading) -> Iterator[_Claim]:
     for _, row in read.books.rows(Payment):
         if row.status is PaymentStatus.WAITING and read.scope.may_read_any((row.payer, row.payee), row.source_asset):
             for column in ("payments", "secured"):
                 yield row.payee, row.payer, row.source_asset, column, row.amount
+
+
+def _of_repos(read: Reading) -> Iterator[_Claim]:
+    books = read.books
+    for _, agreement in books.rows(AgreementRow, AgreementRow.prefix()):
+        terms = agreement.terms
+        if not read.scope.may_read_any((terms.by, terms.other)):
+            continue
+        repos = [repo for repo in repos_under(books, terms.id) if repo.is_running]
+        for repo in repos:
+            yield repo.buyer, repo.seller, repo.money, "loans", repo.cash
+            if repo.passes_title:
+                yield repo.seller, repo.buyer, repo.asset, "loans", repo.units
+        for pledge in cover.pledges_of(books, terms, repos):
+            creditor = terms.other if pledge.account == terms.by else terms.by
+            yield creditor, pledge.account, pledge.asset, "secured", pledge.units
+    for _, debt in books.rows(DebtRow, DebtRow.prefix()):
+        if read.scope.may_read_any((debt.payer, debt.payee)):
+            yield debt.payee, debt.payer, debt.money, "overdue" if debt.delay.why else "payments", debt.amount
 
 
 def _of_contracts(read: Reading) -> Iterator[_Claim]:

@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.markets import first_attempt_ms
 from p2pledger.ledger.market.dealings.fails.parts import Pieces
-from p2pledger.ledger.market.dealings.instructions import InstructionRow
+from p2pledger.ledger.market.dealings.instructions import InstructionRow, Moment
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.instructions import concerns
 from p2pledger.primitives.market.fails import part_id
@@ -54,8 +55,9 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
     named = lru_cache(partial(party_text, read.books))
 
     @lru_cache(4_096)
-    def calendar_at(name: str, height: int) -> CalendarRow:
-        return require_calendar(Books(past.index.at(height)), name)
+    def due_ms_of(calendar: str, day: int, entry: Moment) -> int:
+        books = Books(past.index.at(entry.height))
+        return first_attempt_ms(books, require_calendar(books, calendar), day, entry.time_ms)
 
     # A part is no first outcome of its trade, and a block has those of its allocations.
     left_out: set[bytes] = set()
@@ -77,7 +79,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
         elif told > after:
             counts[venue]["failed" if timeline.last_failing else "settled"] += 1
             told_ms = past.index.time_at(told) or 0
-            due_ms = calendar_at(row.calendar, told).next_settlement_ms(row.settle_day, row.entry.time_ms)
+            due_ms = due_ms_of(row.calendar, row.settle_day, row.entry)
             since_entry[venue].append(told_ms - row.entry.time_ms)
             since_due[venue].append(max(0, told_ms - due_ms))
     lines = []

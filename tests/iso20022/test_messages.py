@@ -204,6 +204,20 @@ def test_a_confirmation_has_the_amount_that_settled(office: Office, cluster: Clu
         assert office.out("confirmation", "NEAR", "--for", who).sttld_amt.amt.value == 10
 
 
+def test_parts_are_allowed_and_confirmed(office: Office, cluster: Cluster) -> None:
+    do, edits = cluster.ledger().market, ("</SctiesTxTp>", "</SctiesTxTp><PrtlSttlmInd>PART</PrtlSttlmInd>")
+    for delivers in (True, False):
+        office.enter("CUT", *edits, delivers=delivers)
+    do.settle_part(by="broker-1", instruction="CUT", asset=BOND, quantity=20).check()
+    assert "--part" in office.run("message", "out", "confirmation", "CUT-B").talk
+    do.settle(by="broker-1", instruction="CUT").check()
+    for options, wanted in ((("--part", 1), ("PAIN", 20)), ((), ("PARC", 30))):
+        told = office.out("confirmation", "CUT-B", *options)
+        assert (told.addtl_params.prtl_sttlm.value, told.qty_and_acct_dtls.sttld_qty.qty.unit) == wanted
+    next((office.directory / "messages").glob("*.db")).unlink()
+    assert office.send(office.file("CUT", *edits))["outcome"] == "duplicate"
+
+
 def test_cash_accounts_sub_accounts_and_frozen_units(office: Office, cluster: Cluster) -> None:
     ledger, key = cluster.ledger(), Consortium.load(office.directory).keypair("broker-4").public_key
     do, account = ledger.market, account_opened(account_named("broker-4"), bytes(16), Policy.of(key).values()).hex()

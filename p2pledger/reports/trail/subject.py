@@ -19,6 +19,7 @@ from p2pledger.primitives.field_words import meant
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.shown import plain_of
 from p2pledger.reports.names import find_assets, find_party
+from p2pledger.reports.successors import successors_of
 from p2pledger.reports.trail.rows import account_text
 
 __all__ = ["BOOKKEEPING", "KINDS", "OF_INSTRUCTIONS", "Subject", "find_subject", "subject_of"]
@@ -38,7 +39,8 @@ _MOST_NAMED: Final = 5
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """``marks`` are the bytes that name it: an ISIN or asset, a party's accounts, an instruction and its match.
+    """``marks`` are the bytes that name it: an ISIN or asset, a party's accounts, an instruction with its match
+    and its successors.
 
     ``holdings``: the keys of those that an instruction moves.
     """
@@ -59,8 +61,8 @@ class Subject:
         if self.kind == "instruction":
             if table is not Table.HOLDINGS or key not in self.holdings:
                 return False
-            row = after.row(InstructionRow, self.marks[0])
-            return row is not None and row.is_locked and row != before.row(InstructionRow, self.marks[0])
+            rows = ((before.row(InstructionRow, mark), after.row(InstructionRow, mark)) for mark in self.marks)
+            return any(new is not None and new.is_locked and new != old for old, new in rows)
         if table in (Table.INSTRUCTIONS, Table.AFFIRMATIONS):
             return any(self.is_in(leg.giver, leg.taker, leg.asset) for leg in legs_of(after, key[:32]))
         return False
@@ -75,8 +77,11 @@ def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
         owned = [account for account in marks[1:] if holder_of(books, account) == first]
         return Subject(kind, account_text(books, first), (first, *owned))
     key, row = principal_of(books, first)
-    moved = {holding_key(leg.asset, side) for leg in legs_of(books, key) for side in (leg.giver, leg.taker)}
-    return Subject(kind, row.reference or key.hex(), (key, row.pair) if row.pair else (key,), frozenset(moved))
+    family = [key, *successors_of(books, key)]
+    legs = [leg for each in family for leg in legs_of(books, each)]
+    moved = frozenset(holding_key(leg.asset, side) for leg in legs for side in (leg.giver, leg.taker))
+    pairs = [pair for each in family if (pair := principal_of(books, each)[1].pair)]
+    return Subject(kind, row.reference or key.hex(), (*family, *pairs), moved)
 
 
 def find_subject(read: Reading, text: str, kind: str = "") -> Subject:
@@ -100,7 +105,8 @@ def find_subject(read: Reading, text: str, kind: str = "") -> Subject:
                 references.add(row.reference)
                 if row.reference == text != "" or key.hex().startswith(digits):
                     found.append(subject_of(books, "instruction", [key]))
-    found = list(dict.fromkeys(found))
+    within = {mark for each in found for mark in each.marks[1:]}  # Successors may keep their trade's reference.
+    found = [each for each in dict.fromkeys(found) if each.marks[0] not in within]
     if not found:
         assets = [asset_text(asset) for asset, _ in books.rows(Asset)]
         known = [*assets, *(each.partition("@")[0] for each in assets), *(row.name for _, row in books.rows(Party))]
