@@ -22,6 +22,7 @@ from p2pledger.primitives.market.repos import (
     EndRepo,
     IncomeTo,
     MoveRepoMargin,
+    NovateRepo,
     Obtained,
     OpenRepo,
     PairOffRepos,
@@ -348,6 +349,17 @@ def test_a_pledge_goes_before_a_freeze_but_cannot_grow_under_it(world: World) ->
     world.do(CLOSE_OUT, "bob")
     assert (world.free("bob", BOND), world.free("alice", BOND)) == (1_090, 910)
     world.refuse("order_stops", Transfer(ALICE, DAVE, BOND, 1), "alice")
+
+
+def test_frozen_collateral_secures_no_borrowed_securities_and_no_novated_debt(world: World) -> None:
+    world.do([replace(TERMS, other=CAROL), replace(TERMS, by=CAROL)], *BOTH, "carol")
+    started(world, PLEDGED_REPO, cash=1)
+    borrowed = started(world, seller=BOB, buyer=ALICE, units=1)
+    world.do(elsewhere := repo(buyer=CAROL), "alice", "carol")
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=BOND), "regulator", "court")
+    more = repo(seller=BOB, buyer=ALICE, asset=SHARE, cash=1)
+    for operation in (more, SubstituteRepo(borrowed, BOND, 500), NovateRepo(elsewhere.id, BOB)):
+        world.refuse("order_stops", operation, *BOTH, "carol")
 
 
 # Bad input and limits

@@ -60,6 +60,7 @@ __all__ = [
     "MoneySupplyGuard",
     "central_bank_of",
     "flags_at_birth",
+    "holds_locked_trades",
     "note_paid_out",
     "require_money",
     "require_not_held",
@@ -152,9 +153,14 @@ def require_money(books: Books, asset: bytes, kind: MoneyKind | None = None) -> 
     return row
 
 
+def holds_locked_trades(books: Books, asset: bytes) -> bool:
+    """Whether the asset is a money whose quarantine holds locked trades."""
+    return bool(require_asset(books, asset).flags & AssetFlag.QUARANTINED) and require_money(books, asset).holds_locked
+
+
 def require_not_held(books: Books, asset: bytes) -> None:
     """``quarantined`` where the asset is a money whose quarantine holds locked trades."""
-    if require_asset(books, asset).flags & AssetFlag.QUARANTINED and require_money(books, asset).holds_locked:
+    if holds_locked_trades(books, asset):
         raise Refused(Reason.QUARANTINED, f"quarantine of {asset_text(asset)}")
 
 

@@ -43,6 +43,7 @@ __all__ = [
     "add_piece",
     "cut_off_part",
     "greatest_part",
+    "pass_consent",
     "require_consent",
     "trade_of",
 ]
@@ -129,6 +130,13 @@ def require_consent(
     if quantity < least:
         decimals = require_asset(books, asset).decimals
         raise Refused(Reason.BAD_PART, f"below the least quantity of {amount_text(least, decimals)}")
+
+
+def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: bytes, piece: bytes, heir: bytes) -> None:
+    """What a side said about parts of a trade holds for ``heir`` in an instruction that replaces it."""
+    for source in filter(None, (row.pair, identifier)):
+        if (said := books.row(PartialConsent, PartialConsent.key(side, source))) is not None:
+            books.put(PartialConsent, PartialConsent.key(heir, piece), said)
 
 
 def greatest_part(books: Books, identifier: bytes, row: InstructionRow, trade: Trade) -> int:

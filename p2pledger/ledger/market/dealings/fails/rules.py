@@ -10,6 +10,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.ledger.market.conditions.fail_rules import CategoryRow, FailRulesRow, fail_rules_of
+from p2pledger.ledger.market.conditions.markets import market_of, member_of
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.dealings.agreement import close, with_participant
 from p2pledger.ledger.market.dealings.credit import committed_to, pass_credit
@@ -18,6 +19,7 @@ from p2pledger.ledger.market.dealings.fails.parts import (
     Pieces,
     Trade,
     add_piece,
+    pass_consent,
     require_consent,
     trade_of,
 )
@@ -188,7 +190,7 @@ class AllocateBlockRule:
     signed by   account, each sub-account, and agreed_by
     needs       a matched and affirmed instruction with one delivery that is neither locked nor failing; quantities that
                 add up to it; of each other side its signature, or, if all sub-accounts belong to the block account's
-                party, its consent to parts of these sizes
+                party and that account is no member of the market, its consent to parts of these sizes
     changes     the block is cancelled; each allocation is matched, affirmed, and due when the block was
     refuses     not_permitted, unknown_instruction, instruction_closed, irrevocable, not_matched, bad_part,
                 not_a_participant, zero_amount, self_trade
@@ -221,11 +223,8 @@ class AllocateBlockRule:
             made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)
             made = with_due(books, piece, made, DueKind.SETTLE, row.due_ms)
             put_instruction(books, piece, replace(made, reason=reason))
-            # What a side said about parts of the block holds for each allocation.
             for side in rest.sides:
-                for source in filter(None, (row.pair, identifier)):
-                    if (said := books.row(PartialConsent, PartialConsent.key(side, source))) is not None:
-                        books.put(PartialConsent, PartialConsent.key(swap.get(side, side), piece), said)
+                pass_consent(books, identifier, row, side, piece, swap.get(side, side))
         books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
         close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI, "replaced by its allocations")
 
@@ -247,6 +246,12 @@ class AllocateBlockRule:
         silent = [side for side in trade.sides if side != account and side not in operation.agreed_by]
         if silent and not all(same_party(books, account, each.account) for each in operation.allocations):
             raise Refused(Reason.BAD_PART, "the other side signs an allocation to another party")
+        market = market_of(books, row.calendar)
+        members = {side: member_of(books, market, side) for side in trade.sides} if market else {}
+        if any(each and each.is_in_default for each in members.values()):
+            raise Refused(Reason.BAD_PART, "a side is in default")
+        if silent and members.get(account) and any(each.account != account for each in operation.allocations):
+            raise Refused(Reason.BAD_PART, "the other side signs an allocation away from a member's cover")
         require_consent(books, block, row, silent, delivery.asset, min(quantities))
 
 

@@ -14,6 +14,7 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders
 from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.markets import member_of, next_cycle_ms
 from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.conditions.parties import holder_of
@@ -28,7 +29,7 @@ from p2pledger.ledger.market.dealings.instructions import (
     affirmation_key,
     put_instruction,
 )
-from p2pledger.ledger.market.dealings.netting.cover import Prices
+from p2pledger.ledger.market.dealings.netting.cover import Prices, order_on_cover
 from p2pledger.ledger.market.dealings.netting.cycles import STOPPED, Cycle, Entry, Phase, effect_of, rank_of
 from p2pledger.ledger.market.dealings.netting.defaults import close_out, waiting_trade
 from p2pledger.ledger.market.dealings.netting.novation import MOST_NETTED_LEGS, Trade, is_guaranteed, novate
@@ -37,7 +38,7 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, am
 from p2pledger.ledger.market.holdings.due import Due, DueKind, due_key
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
+from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset, require_room
 from p2pledger.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.instructions import Origin
@@ -97,7 +98,7 @@ def gather(cycle: Cycle) -> None:
         if key[:8] > until:
             break
         trade = waiting_trade(books, cycle.market, key)
-        if trade is not None and not close_out(books, cycle.market, trade):
+        if trade is not None and not close_out(books, cycle.place, cycle.market, trade):
             _admit(cycle, judged, trade)
         cycle.cost += 1 if trade is None else len(trade.legs)
         if cycle.is_spent:
@@ -175,9 +176,14 @@ def _promise(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bool:
     """Counts what legs bring towards the limits of holders. What they take is not deducted: it may be removed."""
     for index, leg in enumerate(legs):
         if require_asset(books, leg.asset).flags & _COUNTED:
+            holder = holder_of(books, leg.taker)
             try:
+                # Nobody needs to have these units. A sum that stopped at 2^64 would lose other promises with them.
+                require_room(
+                    holders.sum_of(books, leg.asset, holder).promised + leg.amount, circulating(books, leg.asset)
+                )
                 # The giver may stay a holder through other trades, so an account that holds nothing stands in for it.
-                holders.judge(books, place, leg.asset, holder_of(books, leg.taker), leg.amount, b"\xff" * 32)
+                holders.judge(books, place, leg.asset, holder, leg.amount, b"\xff" * 32)
             except Refused:
                 withdraw_promises(books, legs[:index])
                 return False
@@ -228,6 +234,8 @@ def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
         account, debit = position[16:], -cycle.net(position).net - amount
         member = member_of(books, market, account)
         if member is None or member.is_in_default or (amount < 0 and debit > member.cap):
+            return False
+        if amount < 0 < debit and order_on_cover(books, cycle.place, market, account):
             return False
         needs_prices = amount < 0 and debit > amount_in(books, market.money, account, market.cover_spot)
         if needs_prices and debit > Prices(books, market, cycle.place.time_ms).cover_value(account):

@@ -26,6 +26,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.corporate_actions import RecordDay, require_action
 from p2pledger.ledger.market.conditions.markets import MarketRow, market_key_of, market_of, next_cycle_ms
+from p2pledger.ledger.market.conditions.money import holds_locked_trades
 from p2pledger.ledger.market.conditions.omnibus import in_proportion
 from p2pledger.ledger.market.dealings.closures import is_postponed, moved_on
 from p2pledger.ledger.market.dealings.instructions import NEVER, InstructionRow, Moment, legs_of, require_instruction
@@ -66,7 +67,7 @@ def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
         return _advance(cycle)
     if market.mode is NettingMode.CASH:
         trade = Trade(reference, moved_on(books, row), legs_of(books, reference))
-        if close_out(books, market, trade) or settle_against_cap(cycle, trade):
+        if close_out(books, place, market, trade) or settle_against_cap(cycle, trade):
             return row.leg_count
     return settle_due(books, place, reference)
 
@@ -78,7 +79,7 @@ def close_cycle(books: Books, place: BlockContext, reference: bytes) -> int:
     cycle = Cycle(books, place, market)
     if not cycle.is_closing:
         calendar = require_calendar(books, market.name)
-        if not calendar.is_business_day(calendar.day_of(place.time_ms)):
+        if not calendar.is_business_day(calendar.day_of(place.time_ms)) or holds_locked_trades(books, market.money):
             cycle.set_due(next_cycle_ms(books, calendar, 0, place.time_ms + 1))
             cycle.save()
             return 1
@@ -93,6 +94,9 @@ def close_out_member(books: Books, place: BlockContext, reference: bytes) -> int
     assert market is not None, "the state is broken: a default has no market"
     cycle = Cycle(books, place, market)
     if not cycle.is_closing and cycle.net(market.money + default.account).net:
+        if holds_locked_trades(books, market.money):
+            schedule(books, max(cycle.row.due_ms, place.time_ms + 1), DueKind.DEFAULT, reference)
+            return 1
         begin_closing(cycle, place.time_ms)
     cost = _advance(cycle) if cycle.is_closing else advance_default(books, place, market, reference)
     if require_default(books, reference).ended == NEVER:
@@ -195,6 +199,8 @@ def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterato
         if debit.paid_in:  # It was paid in for instructions that were removed later.
             move(books, place, Movement(moved, account, cycle.spot, account, FREE_SPOT, debit.paid_in, Cause.RETURN, 0))
             books.put(Net, key, replace(debit, paid_in=0))
+            if key == target:  # The same row is being paid as a creditor.
+                credit = replace(credit, paid_in=0)
         payer = key
         yield payer, payee
 

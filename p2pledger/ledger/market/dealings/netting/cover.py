@@ -14,8 +14,10 @@ from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
 from p2pledger.ledger.market.conditions.omnibus import in_proportion
+from p2pledger.ledger.market.conditions.orders import OrderRow, attachments_of
 from p2pledger.ledger.market.conditions.published import Published
 from p2pledger.ledger.market.conditions.valuation import Valuation
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, amount_in
@@ -28,7 +30,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.rates import NO_RATE
 
-__all__ = ["Debt", "Prices", "add_debt", "cover_of", "end_membership", "share_cover"]
+__all__ = ["Debt", "Prices", "add_debt", "cover_of", "end_membership", "order_on_cover", "share_cover"]
 
 _ANY_AGE: Final = 2**32
 
@@ -36,7 +38,8 @@ _ANY_AGE: Final = 2**32
 @dataclass(frozen=True, slots=True)
 class Debt(PartRow):
     """Under a market, a member that did not perform and a creditor, in the market's money: what the creditor is
-    ``owed``, what it ``owes`` in return, and what it has ``recovered`` from the cover."""
+    ``owed``, what it ``owes`` in return, and what it has ``recovered`` from the cover. ``unsecured`` is the part of
+    ``owed`` that arose after an order of authority had reached the cover."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 9
@@ -44,17 +47,28 @@ class Debt(PartRow):
     owed: int = 0
     owes: int = 0
     recovered: int = 0
+    unsecured: int = 0
 
     @property
     def loss(self) -> int:
         return max(0, self.owed - self.owes - self.recovered)
 
 
-def add_debt(books: Books, market: MarketRow, debtor: bytes, creditor: bytes, owed: int, recovered: int = 0) -> None:
+def add_debt(
+    books: Books,
+    market: MarketRow,
+    debtor: bytes,
+    creditor: bytes,
+    owed: int,
+    recovered: int = 0,
+    *,
+    is_secured: bool = True,
+) -> None:
     """``owed`` is negative where the creditor owes."""
     key = Debt.key(market.id, debtor, creditor)
     row = books.row(Debt, key) or Debt()
-    sums = (row.owed + max(0, owed), row.owes + max(0, -owed), row.recovered + recovered)
+    unsecured = row.unsecured + (0 if is_secured else max(0, owed))
+    sums = (row.owed + max(0, owed), row.owes + max(0, -owed), row.recovered + recovered, unsecured)
     books.put(Debt, key, Debt(*[min(each, U64_MAX) for each in sums]))
 
 
@@ -63,6 +77,21 @@ def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[byte
     spot = market.cover_spot
     listed = [(market.money, NO_RATE), *[(each.asset, each.haircut) for each in market.eligible]]
     return [(asset, units, haircut) for asset, haircut in listed if (units := amount_in(books, asset, account, spot))]
+
+
+def order_on_cover(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> tuple[int, bytes] | None:
+    """(height, identifier) of the oldest order of authority that waits for units of an account's cover.
+
+    Older claims go before it. Newer ones must not, or a member could trade its frozen cover away to a friend.
+    """
+    if books.is_empty(Table.ORDERS):
+        return None
+    spot, found = market.cover_spot, []
+    for asset, _, _ in cover_of(books, market, account):
+        found += [held.order for held in holds_on(books, place, asset, account, spot)]
+        for identifier, _, _, over in attachments_of(books, place, account, asset):
+            found += [identifier for each in over.attached if each.spot == spot]
+    return min(((row.entered_height, each) for each in found if (row := books.row(OrderRow, each))), default=None)
 
 
 class Prices:

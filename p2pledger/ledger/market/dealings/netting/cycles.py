@@ -27,6 +27,7 @@ from p2pledger.ledger.rule import BlockContext, Refused, require_account, requir
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.netting import NettingMode
 
 __all__ = [
     "STOPPED",
@@ -191,11 +192,11 @@ def effect_of(legs: Sequence[LegRow]) -> dict[bytes, int]:
     return effect
 
 
-def available(books: Books, place: BlockContext, position: bytes) -> int:
+def available(books: Books, place: BlockContext, position: bytes, cause: Cause = Cause.OWNER) -> int:
     """What a position can pay in: its free units, without those of customers and those that orders hold."""
     asset, account = position[:16], position[16:]
     free, flags = books.holding(asset, account).free, require_asset(books, asset).flags
-    if not free or flags & STOPPED:
+    if not free or (flags & STOPPED and cause is Cause.OWNER):
         return 0
     if flags or require_account(books, account).flags:
         held = sum(each.amount for each in holds_on(books, place, asset, account, FREE_SPOT) if each.stay)
@@ -213,6 +214,8 @@ class Cycle:
         assert row is not None, "the state is broken: a market has no cycle"
         self.row = row
         self.cost, self.budget = 0, piece_of(place)
+        # Cash that is netted alone pays for trades that are final: no new use that a quarantine would forbid.
+        self._cause = Cause.SETTLEMENT if market.mode is NettingMode.CASH else Cause.OWNER
         self._nets = Net.prefix(self.id)
         self._gives, self._brings = Gives.prefix(market.id), Brings.prefix(market.id)
 
@@ -268,7 +271,7 @@ class Cycle:
     def room(self, position: bytes) -> int:
         """How much more a position could give in this cycle."""
         row = self.net(position)
-        return row.net + row.paid_in + available(self.books, self.place, position)
+        return row.net + row.paid_in + available(self.books, self.place, position, self._cause)
 
     def pay_in(self, position: bytes, row: Net | None = None) -> bool:
         """Reserves what a position owes, as far as it has it. Returns whether all of it is paid in."""
@@ -276,10 +279,10 @@ class Cycle:
         missing = -row.net - row.paid_in
         if missing <= 0:
             return True
-        amount = min(missing, available(self.books, self.place, position))
+        amount = min(missing, available(self.books, self.place, position, self._cause))
         if amount:
             asset, account = position[:16], position[16:]
-            movement = Movement(asset, account, FREE_SPOT, account, self.spot, amount, Cause.OWNER, 0)
+            movement = Movement(asset, account, FREE_SPOT, account, self.spot, amount, self._cause, 0)
             try:
                 move(self.books, self.place, movement)
             except Refused:

@@ -26,7 +26,14 @@ from p2pledger.ledger.market.dealings.instructions import (
     Processing,
     legs_of,
 )
-from p2pledger.ledger.market.dealings.netting.cover import Debt, Prices, add_debt, end_membership, share_cover
+from p2pledger.ledger.market.dealings.netting.cover import (
+    Debt,
+    Prices,
+    add_debt,
+    end_membership,
+    order_on_cover,
+    share_cover,
+)
 from p2pledger.ledger.market.dealings.netting.cycles import piece_of
 from p2pledger.ledger.market.dealings.netting.novation import Trade, is_among_members, is_guaranteed, novate
 from p2pledger.ledger.market.holdings.due import Due, DueKind
@@ -78,7 +85,7 @@ def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | No
     return Trade(identifier, row, legs_of(books, identifier))
 
 
-def close_out(books: Books, market: MarketRow, trade: Trade) -> bool:
+def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> bool:
     """Closes a trade out if a member in default gives in it. Returns whether it did."""
     for leg in trade.legs:
         member = member_of(books, market, leg.giver)
@@ -96,16 +103,16 @@ def close_out(books: Books, market: MarketRow, trade: Trade) -> bool:
     if trade.row.entry.height <= default.declared.height:
         if is_guaranteed(books, market, trade.legs):
             for side in novate(books, market, trade).values():
-                close_out(books, market, side)
+                close_out(books, place, market, side)
             return True
-        is_priced = _note_claims(books, market, trade, default)
+        is_priced = _note_claims(books, place, market, trade, default)
     close(books, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
     default = replace(default, closed_out=default.closed_out + 1, unpriced=default.unpriced + (not is_priced))
     books.put(DefaultRow, DefaultRow.key(identifier), default)
     return True
 
 
-def _note_claims(books: Books, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
+def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
     """Writes what it costs the other members to replace a trade. False where a price is missing."""
     debtor, prices = default.account, Prices(books, market, default.declared.time_ms)
     worth: dict[bytes, Fraction] = {}
@@ -117,12 +124,17 @@ def _note_claims(books: Books, market: MarketRow, trade: Trade, default: Default
             return False
         other, units = (leg.taker, leg.amount) if leg.giver == debtor else (leg.giver, -leg.amount)
         worth[other] = worth.get(other, 0) + units * price
+
+    def note(failed: bytes, creditor: bytes, owed: int) -> None:
+        order = order_on_cover(books, place, market, failed)
+        add_debt(books, market, failed, creditor, owed, is_secured=order is None or trade.row.entry.height < order[0])
+
     for other, owed in worth.items():
         if other == market.central_counterparty or member_of(books, market, other):
-            add_debt(books, market, debtor, other, int(owed))
+            note(debtor, other, int(owed))
             # Where both have failed, the trade is closed out once and counts for both.
             if (member := member_of(books, market, other)) and member.is_in_default:
-                add_debt(books, market, other, debtor, -int(owed))
+                note(other, debtor, -int(owed))
     return True
 
 
@@ -133,12 +145,13 @@ def advance_default(books: Books, place: BlockContext, market: MarketRow, identi
     for key in keys:
         trade = waiting_trade(books, market, key)
         if trade is not None:
-            close_out(books, market, trade)
+            close_out(books, place, market, trade)
         cost += 1 if trade is None else len(trade.legs)
         if cost >= budget:
             books.put(DefaultRow, DefaultRow.key(identifier), replace(require_default(books, identifier), cursor=key))
             return cost
-    claims = {key[49:]: debt.loss for key, debt in books.rows(Debt, Debt.prefix(market.id, row.account))}
+    debts = books.rows(Debt, Debt.prefix(market.id, row.account))
+    claims = {key[49:]: max(0, debt.loss - debt.unsecured) for key, debt in debts}
     cost += share_cover(books, place, market, row.account, claims, Prices(books, market, row.declared.time_ms))
     end_membership(books, place, market, row.account, 0)
     ended = replace(require_default(books, identifier), ended=Moment(place.height, place.time_ms), cursor=b"")

@@ -14,6 +14,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.markets import MarketRow, member_of
 from p2pledger.ledger.market.dealings.agreement import close, with_participant
 from p2pledger.ledger.market.dealings.credit import pass_credit
+from p2pledger.ledger.market.dealings.fails.parts import pass_consent
 from p2pledger.ledger.market.dealings.instructions import (
     AffirmationRow,
     InstructionRow,
@@ -106,6 +107,7 @@ def novate(books: Books, market: MarketRow, trade: Trade) -> dict[bytes, Trade]:
         own = [at for at, leg in enumerate(trade.legs) if account in (leg.giver, leg.taker)]
         given = {at: number for number, at in enumerate(own) if legs[number].giver == account}
         pass_credit(books, trade.identifier, row, identifier, given)
+        pass_consent(books, trade.identifier, row, account, identifier, account)
         sides[account] = Trade(identifier, side, legs)
     close(books, trade.identifier, row, Processing.CANCELLED, IsoReason.CANS, NOVATED)
     return sides

@@ -18,10 +18,12 @@ from p2pledger.ledger.market.conditions.markets import (
     next_cycle_ms,
     operator_of,
 )
+from p2pledger.ledger.market.conditions.money import require_not_held
+from p2pledger.ledger.market.conditions.orders import name_of
 from p2pledger.ledger.market.conditions.valuation import is_haircut
 from p2pledger.ledger.market.dealings.instructions import Moment
 from p2pledger.ledger.market.dealings.netting.closing import begin_closing
-from p2pledger.ledger.market.dealings.netting.cover import Prices, cover_of, end_membership
+from p2pledger.ledger.market.dealings.netting.cover import Prices, cover_of, end_membership, order_on_cover
 from p2pledger.ledger.market.dealings.netting.cycles import Cycle, CycleRow, cycle_id
 from p2pledger.ledger.market.dealings.netting.defaults import DefaultRow, default_id
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
@@ -150,9 +152,9 @@ class JoinMarketRule:
     who may     everybody for an own account that has never been in default there
     signed by   account; the market's central counterparty, else who made its calendar
     needs       the market's money and the version of its terms; cover that is worth the cap; a cap that is not below
-                what the member owes; at most 1,024 members
+                what the member owes; at most 1,024 members; of a new member, no order over its cover
     changes     the membership and its cap
-    refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting, cap_without_cover
+    refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting, cap_without_cover, order_stops
     """
 
     def must_sign(self, books: Books, operation: JoinMarket) -> Iterator[bytes]:
@@ -172,6 +174,8 @@ class JoinMarketRule:
             _require(debit <= operation.cap, "the member owes more than this cap")
         _require_covered(books, place, market, account, operation.cap)
         if member_of(books, market, account) is None:
+            if order := order_on_cover(books, place, market, account):
+                raise Refused(Reason.ORDER_STOPS, name_of(order[1]))
             _require(market.members < MOST_MEMBERS, f"a market has at most {MOST_MEMBERS} members")
             books.put(MarketRow, MarketRow.key(market.id), replace(market, members=market.members + 1))
         books.put(Member, Member.key(market.id, account), Member(operation.cap))
@@ -229,7 +233,7 @@ class CloseCycleRule:
     signed by   the same
     needs       a market that nets and is open for business; the number of its open cycle
     changes     the cycle closes as due work, from the next block on
-    refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting, cycle_closed, wrong_time
+    refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting, cycle_closed, wrong_time, quarantined
     """
 
     def must_sign(self, books: Books, operation: CloseCycle) -> Iterator[bytes]:
@@ -247,6 +251,8 @@ class CloseCycleRule:
             day
         ):
             raise Refused(Reason.WRONG_TIME, f"outside the hours of {calendar.title}")
+        if market.mode is NettingMode.CASH:
+            require_not_held(books, market.money)
         begin_closing(cycle, next_cycle_ms(books, calendar, day, place.time_ms))
         cycle.save()
 

@@ -138,7 +138,7 @@ class SubstituteRepoRule:
                 seller above the threshold, or before the start collateral that covers the cash
     changes     the collateral; if the repo has started, the old goes back as the new comes
     refuses     (unknown_repo), bad_repo, not_permitted, ineligible, holder_limit, stale_price, overflow,
-                insufficient_free, the guards, margin_short
+                order_stops, insufficient_free, the guards, margin_short
     """
 
     def must_sign(self, books: Books, operation: SubstituteRepo) -> Iterator[bytes]:
@@ -148,6 +148,9 @@ class SubstituteRepoRule:
         row, prices = _open_repo(books, place, operation.repo, operation.code)
         after = _with_collateral(prices, place, row, operation.asset, operation.units)
         permissions.require(books, place, row.seller, operation.code, asset=after.asset, amount=after.units)
+        if row.passes_title:  # Either side may owe more afterwards.
+            for side in (row.seller, row.buyer):
+                require_unordered_side(books, place, prices.terms, side)
         _change(books, place, Delivery(operation.code), row, after)
         if not row.is_running:
             require_covered(prices, row.cash - prices.worth(after.asset, after.units), "collateral after its haircut")
@@ -303,7 +306,7 @@ class NovateRepoRule:
     needs       an open repo with transfer of title; a master agreement of the central counterparty with each side,
                 under which the collateral is eligible
     changes     two repos on the same terms replace it; nothing moves
-    refuses     (unknown_repo), bad_repo, not_permitted, ineligible, holder_limit
+    refuses     (unknown_repo), bad_repo, not_permitted, ineligible, holder_limit, order_stops
     """
 
     def must_sign(self, books: Books, operation: NovateRepo) -> Iterator[bytes]:
@@ -321,7 +324,10 @@ class NovateRepoRule:
             replace(row, id=first, buyer=operation.ccp, paired_with=second, delay=ON_TIME),
             replace(row, id=second, seller=operation.ccp, paired_with=first, delay=ON_TIME),
         ):
-            require_eligible(books, place, require_in_force(books, half.agreement).terms, half.seller, half.asset, 0)
+            terms = require_in_force(books, half.agreement).terms
+            require_eligible(books, place, terms, half.seller, half.asset, 0)
+            for side in (half.seller, half.buyer):
+                require_unordered_side(books, place, terms, side)
             put_repo(books, place, half)
 
 

@@ -116,7 +116,7 @@ class OpenRepoRule:
     signed by   seller, then buyer
     needs       an unused salt; eligible collateral that the buyer may hold and that covers the cash at a fresh price;
                 business days to come, the end after the start; at most 64 pieces, and 256 open repos of the two; no
-                order over what the seller has pledged under the agreement
+                order over what the seller has pledged under the agreement, nor the buyer if title passes
     changes     a repo for each piece, with its share of the cash; their start is in the queue
     refuses     unknown_repo, bad_repo, identifier_used, zero_amount, ineligible, holder_limit, stale_price, overflow,
                 margin_short, not_permitted, order_stops
@@ -145,6 +145,8 @@ class OpenRepoRule:
         permissions.require(books, place, seller, operation.code, asset=asset, amount=units)
         permissions.require(books, place, buyer, operation.code, asset=terms.money, amount=cash)
         require_unordered_side(books, place, terms, seller)
+        if operation.kind is RepoKind.TITLE_TRANSFER:  # The buyer owes the securities.
+            require_unordered_side(books, place, terms, buyer)
         piece = operation.largest_piece or units
         require(units <= piece * _MOST_PIECES, f"more than {_MOST_PIECES} pieces")
         for number, first in enumerate(range(0, units, piece)):
