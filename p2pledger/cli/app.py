@@ -29,6 +29,7 @@ from p2pledger.cli import (
     market,
     messages,
     money,
+    netting,
     orders,
     penalties,
     permissions,
@@ -88,6 +89,7 @@ app.add_typer(credit.app, name="credit", rich_help_panel=Heading.TRADE)
 app.add_typer(instructions.instruction_app, name="instruction", rich_help_panel=Heading.TRADE)
 app.command(short_help="Show what waits for a party, and until when.", rich_help_panel=Heading.TRADE)(tasks.tasks)
 app.add_typer(penalties.app, name="penalties", rich_help_panel=Heading.TRADE)
+app.add_typer(netting.app, name="netting", rich_help_panel=Heading.TRADE)
 app.add_typer(market.app, name="market", rich_help_panel=Heading.TRADE)
 app.add_typer(messages.app, name="message", rich_help_panel=Heading.TRADE)
 app.add_typer(repo.app, name="repo", rich_help_panel=Heading.TRADE)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from p2pledger.cli.measuring import NetworkOption, OutOption, Watched, folder_of, read_network, show, tell
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, say, table
+
+if TYPE_CHECKING:
+    from p2pledger.bench.coupon import Phase
 
 app = typer.Typer(help="Measure what runs here.", no_args_is_help=True)
 
@@ -122,13 +125,35 @@ def bench_coupon(
     \b
     Example: taskset -c 1 p2pledger bench coupon
     """
-    from dataclasses import asdict
-
     from p2pledger.bench.coupon import measure
 
-    phases = list(measure(holders, transfers))
+    _print_phases("p2pledger.bench.coupon/1", list(measure(holders, transfers)), as_json)
+
+
+@app.command("netting")
+@command
+def bench_netting(
+    instructions: Annotated[int, typer.Option("--instructions", min=1, help="Trades in the cycle.")] = 100_000,
+    members: Annotated[int, typer.Option("--members", min=2, max=1_000, help="Accounts that trade.")] = 100,
+    securities: Annotated[int, typer.Option("--securities", min=1, help="Securities that they trade.")] = 1_325,
+    short: Annotated[int, typer.Option("--short", min=0, help="Members that lack a tenth of their securities.")] = 0,
+    as_json: JsonOption = False,
+) -> None:
+    """Measure how a netting cycle closes: processor time of the blocks that it takes, on one core.
+
+    \b
+    Example: p2pledger bench netting --instructions 10000
+    """
+    from p2pledger.bench.cycles import measure
+
+    _print_phases("p2pledger.bench.netting/1", list(measure(instructions, members, securities, short)), as_json)
+
+
+def _print_phases(schema: str, phases: list[Phase], as_json: bool) -> None:
+    from dataclasses import asdict
+
     if as_json:
-        emit("p2pledger.bench.coupon/1", {"phases": [asdict(phase) for phase in phases]})
+        emit(schema, {"phases": [asdict(phase) for phase in phases]})
         return
     rows = [
         (each.what, f"{each.items:,}", f"{each.blocks:,}", f"{each.median_ms:.1f}", f"{each.longest_ms:.1f}",

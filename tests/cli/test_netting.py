@@ -1,0 +1,24 @@
+"""Netting by commands."""
+
+from tests.cli.commands import Command
+
+
+def test_a_market_is_set_up_and_read(p2pledger: Command, place: tuple[str, str]) -> None:
+    def run(line: str, code: int = 0, *more: str) -> dict[str, object]:
+        done = p2pledger(*line.split(), *more, *place)
+        assert done.code == code, done.talk
+        return done.values if "--json" in line else {"talk": done.talk}
+
+    assert "has netting terms" in p2pledger("netting", "show", "XCLI", *place).talk
+    hours = "--opening-minute 00:00 --cut-off-minute 24:00 --settlement-minute 16:00"
+    run(f"market set-calendar --by CSDC --name XCLI --zone UTC {hours} --late move", 0, "--weekend", "")
+    run("market set-netting --by CSDC --market XCLI --mode cash --times 10:00 --money CNY@ICBC")
+    join = "market join-market --account broker-3 --market XCLI --money CNY@ICBC"
+    assert "12.50 CNY@ICBC of cover is missing" in str(run(f"{join} --cap 12.50", 1))
+    run(join)
+    run("netting show XCLI")
+    run("market close-cycle --market XCLI --cycle 1")
+    assert "cycle 1 of XCLI" in str(run("market close-cycle --market XCLI --cycle 1", 1))
+    assert "is closed" in str(run("netting nets XCLI --cycle 1 --party broker-3"))
+    assert "'open'" in str(run("netting legs XCLI --json"))
+    assert "is not in default" in str(run("netting losses XCLI broker-3"))
