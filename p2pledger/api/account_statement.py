@@ -265,6 +265,9 @@ def _kept_for(event: Moved, called: Mapping[str, str]) -> str:
     buckets = {event.source_bucket, event.target_bucket}
     if "locked" in buckets:
         return f"controller {called.get(event.reference, event.reference[:16])}"
+    reference = bytes.fromhex(event.reference)
+    if reference[16:].startswith(b"netting "):  # It is a market's name, and "netting cycle" or "netting cover".
+        return " of ".join(part.rstrip(b"\0").decode(errors="replace") for part in (reference[16:], reference[:16]))
     return f"{next((word for bucket, word in _KEEPERS.items() if bucket in buckets), '')} {event.reference[:8]}".strip()
 
 

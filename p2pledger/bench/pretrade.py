@@ -14,8 +14,8 @@ from typing import Final
 import trio
 
 from p2pledger.api.client import Client
-from p2pledger.bench.credit import VENUE
 from p2pledger.bench.settling import Plan
+from p2pledger.bench.venue import VENUE
 from p2pledger.cluster.local import Cluster
 from p2pledger.load.alarm import alarm
 from p2pledger.load.trades import World

@@ -24,13 +24,15 @@ from typing import Any, Final, Self
 
 import trio
 
-from p2pledger.bench.credit import VENUE, CreditDesk
+from p2pledger.bench.credit import CreditDesk
 from p2pledger.bench.histogram import Histogram
 from p2pledger.bench.instructions import ThousandLegs
+from p2pledger.bench.netting import NettingDesk
 from p2pledger.bench.priority import ahead_of_others
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.propagation import BlockTimes, block_times
-from p2pledger.bench.workloads import BROKERS, CREDIT, THOUSAND_LEG, workload
+from p2pledger.bench.venue import VENUE
+from p2pledger.bench.workloads import BROKERS, CREDIT, NETTING, THOUSAND_LEG, workload
 from p2pledger.cluster.consortium import BANK, node_directory, validator_names
 from p2pledger.cluster.development import block_ms, development_parameters
 from p2pledger.cluster.directory import usage_of
@@ -58,6 +60,7 @@ from p2pledger.server.tracing import TRACE_FILE, clock_us, read_trace
 __all__ = ["Plan", "Run", "Usage", "failed_slots", "lag_allowed_ms", "nullified_between", "run_plan"]
 
 _Task = Callable[..., Awaitable[None]]
+_DESKS: Final[Mapping[str, type[CreditDesk | NettingDesk]]] = {CREDIT: CreditDesk, NETTING: NettingDesk}
 _SAMPLE_S: Final = 0.25
 """Time between two points of the series."""
 _SLOT_S: Final = 0.001
@@ -222,7 +225,7 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
             seed=plan.seed,
             directory=beside.path / "cluster",
             brokers=len(BROKERS),
-            members=[VENUE] if plan.workload == CREDIT else [],
+            members=[VENUE] if plan.workload in _DESKS else [],
             parameters=plan.cluster_parameters(),
             engine=plan.engine,
             network=network if plan.network else None,
@@ -248,10 +251,10 @@ async def _run_on(
         async with cluster.connect() as client:
             height = (await client.status()).final_height
         valid_until = height + cluster.genesis.parameters.replay_window * 9 // 10
-        credit = CreditDesk(cluster, source.world, valid_until) if plan.workload == CREDIT else None
-        if credit is not None:
-            await credit.prepare()
-            orders: Iterator[Order] = map(credit.sign, source.trades)
+        venue = _DESKS[plan.workload](cluster, source.world, valid_until) if plan.workload in _DESKS else None
+        if venue is not None:
+            await venue.prepare()
+            orders: Iterator[Order] = map(venue.sign, source.trades)
         elif plan.workload == THOUSAND_LEG:
             instructions = ThousandLegs(cluster, source.world, len(moments), plan.seed)
             await instructions.prepare(progress)
@@ -283,15 +286,19 @@ async def _run_on(
         async with trio.open_nursery() as others, trio.open_nursery() as nursery:
             if meanwhile is not None:
                 await others.start(meanwhile, cluster, source.world)
+            ended = trio.Event()
+            if isinstance(venue, NettingDesk):
+                others.start_soon(venue.close_cycles, ended)
             nursery.start_soon(_sample, load, plan.seconds, series, progress)
             with ahead_of_others():
                 await load.run()
+            ended.set()
             nursery.cancel_scope.cancel()
         usage = [await _usage(cluster, name, before[name]) for name in cluster.nodes]
         progress.say("waiting until all nodes agree, and counting again")
         faults, last_height = await _judge(cluster, plan, load, books, finals, height)
-        if credit is not None and not faults:
-            faults = await credit.faults(order.trade for order, code in finals if code == 0)
+        if venue is not None and not faults:
+            faults = await venue.faults(order.trade for order, code in finals if code == 0)
         nullified = await _failed(cluster, load, plan, height + 1, last_height)
         opened_us = clock_us() - round(1_000_000 * (trio.current_time() - load.started_s))
         weights = {seat.name: seat.weight for seat in cluster.genesis.validators}

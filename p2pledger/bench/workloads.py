@@ -4,6 +4,7 @@
     transfers      one leg, one signature
     hot-account    delivery versus payment in which one account, the central counterparty, is on one side of every trade
     credit         as dvp, but a venue settles them against limits and committed positions (``credit.py``)
+    netting        as dvp, but a venue enters them, and cycles settle them net (``netting.py``)
     thousand-leg   instructions of a thousand legs, each settled by one operation (``instructions.py``)
     cross          as dvp, but every trade moves a bond from one depository's register to the other's
     tape:FOLDER    a real tape of one-minute bars, expanded to single trades (``load/tape.py``)
@@ -31,10 +32,11 @@ from p2pledger.primitives.names import asset_id, isin_is_valid
 from p2pledger.primitives.saved_tables import Line, Table
 from p2pledger.primitives.saved_text import text_of
 
-__all__ = ["BROKERS", "CREDIT", "THOUSAND_LEG", "WORKLOADS", "workload"]
+__all__ = ["BROKERS", "CREDIT", "NETTING", "THOUSAND_LEG", "WORKLOADS", "workload"]
 
 BROKERS: Final = tuple(f"broker-{i + 1}" for i in range(16))
 CREDIT: Final = "credit"
+NETTING: Final = "netting"
 THOUSAND_LEG: Final = "thousand-leg"
 """Name of the workload whose orders are made on the ledger; here is only its world."""
 _COLUMNS: Final = ("seller", "buyer", "asset", "quantity", "money", "price")
@@ -103,6 +105,7 @@ def _cross(world: World, dice: random.Random) -> Iterator[Trade]:
 WORKLOADS: Final[dict[str, Callable[[World, random.Random], Iterator[Trade]]]] = {
     "dvp": _dvp,
     CREDIT: _dvp,
+    NETTING: _dvp,
     "transfers": _transfers,
     "hot-account": _hot_account,
     "cross": _cross,

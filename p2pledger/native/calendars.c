@@ -55,7 +55,7 @@ static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
     return closed == 0 && reader.position == reader.end;
 }
 
-/* The mode and the times of its market's netting, which are the first fields of that row. */
+/* The newest cycle, the mode and the times of its market's netting, which are the first fields of that row. */
 static int read_netting(const struct p2l_state *state, struct p2l_calendar *calendar)
 {
     uint8_t key[81] = {NETTING_MARKET};
@@ -67,7 +67,7 @@ static int read_netting(const struct p2l_state *state, struct p2l_calendar *cale
     if (p2l_state_width(state, NETTING) != sizeof key || !p2l_state_get(state, NETTING, key, &row))
         return 1;
     reader = p2l_reader_over(row);
-    if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
+    if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) || !p2l_read_uint(&reader, &calendar->cycle) ||
         !p2l_read_uint(&reader, &calendar->netting) || !p2l_read_array(&reader, &calendar->cycle_count) ||
         calendar->cycle_count > sizeof calendar->cycle_minutes / sizeof *calendar->cycle_minutes)
         return 0;

@@ -21,7 +21,7 @@ struct p2l_calendar {
     unsigned weekend; /* a bit for each weekday */
     struct p2l_days holidays, working_days, half_days /* cut-off, settlement */, offset_changes /* time; offset */;
     uint64_t *numbers; /* of all lists */
-    uint64_t netting, cycle_count; /* how its market settles (conditions/markets.py) */
+    uint64_t cycle, netting, cycle_count; /* how its market settles (conditions/markets.py) */
     uint16_t cycle_minutes[96];
 };
 

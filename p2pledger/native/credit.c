@@ -167,6 +167,17 @@ static int draw(struct p2l_dealings *dealings, const struct p2l_instruction *row
                          operation);
 }
 
+int p2l_uses_commitments(const struct p2l_state *state, const struct p2l_instruction *row, int count)
+{
+    for (int i = 0; i < count && has_credit(state); i++) {
+        struct use use;
+        int found = read_use(state, row->id, i, &use);
+        if (found < 0 || (found > 0 && use.committed > 0))
+            return 1;
+    }
+    return 0;
+}
+
 int p2l_free_credit(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs,
                     int count, uint8_t operation)
 {

@@ -36,6 +36,8 @@ int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *r
                         int count);
 /* A trade is matched, and its last affirmation may just have come. */
 int p2l_use_limits(struct p2l_dealings *dealings, const struct p2l_instruction *row);
+/* Whether committed units wait for one of its legs, or that cannot be read. */
+int p2l_uses_commitments(const struct p2l_state *state, const struct p2l_instruction *row, int count);
 /* A trade is about to settle: its committed units become free, and its limits are freed. Takes a note for each leg. */
 int p2l_free_credit(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs,
                     int count, uint8_t operation);

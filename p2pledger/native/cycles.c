@@ -3,7 +3,9 @@
  * A piece of work is done whole, with the rows and the cost of ledger/market/dealings/netting/, or left whole to the rules there.
  * They also get the piece that ends a phase. No unit moves here. */
 
+#include "credit.h"
 #include "dealings.h"
+#include "matching.h"
 
 enum { KEY = 81, CYCLE_ID = 20, RANK = 40, DUE_KEY = 41 };
 
@@ -12,7 +14,7 @@ enum {
     OPENED_MS, PHASE, CLOSING_HEIGHT, CLOSING_MS, IRREVOCABLE_HEIGHT, IRREVOCABLE_MS, CLOSED_HEIGHT, CLOSED_MS,
     ENTERED, REMOVED, NOVATED, GRIDLOCKED, UNTIL_MS, DUE_MS, NUMBERS
 };
-enum { CYCLE_FIELDS = 15, NET_NUMBERS = 7, ENTRY_FIELDS = 5 };
+enum { CYCLE_FIELDS = 15, NET_NUMBERS = 7, ENTRY_FIELDS = 5, FALSE_BYTE = 0xc2 };
 
 struct cycle {
     struct p2l_dealings *dealings;
@@ -42,6 +44,12 @@ static int open_row(const struct cycle *cycle, unsigned table, const uint8_t *ke
     return 1;
 }
 
+static int next_is_false(struct p2l_reader *reader)
+{
+    uint8_t head;
+    return p2l_read_head(reader, &head) && head == FALSE_BYTE;
+}
+
 static int begins_moment(int number)
 {
     return number == CLOSING_HEIGHT || number == IRREVOCABLE_HEIGHT || number == CLOSED_HEIGHT;
@@ -53,7 +61,6 @@ static int read_cycle(struct cycle *cycle)
     uint8_t key[KEY], parameter[2] = {0, DUE_PER_BLOCK};
     struct p2l_reader reader;
     const uint8_t *bytes;
-    uint64_t is_before_record;
 
     if (!open_row(cycle, PARAMETERS, parameter, &reader) || !p2l_read_versioned(&reader, 2) ||
         !p2l_read_uint(&reader, &cycle->budget))
@@ -71,7 +78,7 @@ static int read_cycle(struct cycle *cycle)
         return 0;
     cycle->cursor_size = (size_t)(reader.data + reader.position - bytes);
     memcpy(cycle->cursor, bytes, cycle->cursor_size);
-    return p2l_read_binary(&reader, 0, 0, &bytes) && p2l_read_uint(&reader, &is_before_record) && !is_before_record;
+    return p2l_read_binary(&reader, 0, 0, &bytes) && next_is_false(&reader);
 }
 
 static int write_cycle(const struct cycle *cycle)
@@ -88,6 +95,7 @@ static int write_cycle(const struct cycle *cycle)
     memcpy(row + size, cycle->cursor, cycle->cursor_size);
     size += cycle->cursor_size;
     row[size] = 0xc4; /* no payee, and no record day */
+    row[size + 2] = FALSE_BYTE;
     begin_key(cycle, NETTING_CYCLE, CYCLE_ID, key);
     return p2l_journal_put(&cycle->dealings->journal, NETTING, key, row, size + 3);
 }
@@ -171,14 +179,14 @@ static int write_instruction(struct p2l_journal *journal, const struct p2l_instr
 static int is_in_good_standing(const struct cycle *cycle, const uint8_t *account)
 {
     struct p2l_reader reader;
-    uint64_t flags, cap, is_in_default;
+    uint64_t flags, cap;
     uint8_t key[KEY];
     if (!open_row(cycle, ACCOUNTS, account, &reader) || !p2l_read_versioned(&reader, 3) ||
         !p2l_read_uint(&reader, &flags) || flags & ORDERED_ACCOUNT)
         return 0;
     memcpy(begin_key(cycle, NETTING_MEMBER, 16, key), account, 32);
     return !open_row(cycle, NETTING, key, &reader) || (p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &cap) &&
-                                                       p2l_read_uint(&reader, &is_in_default) && !is_in_default);
+                                                       next_is_false(&reader));
 }
 
 static int enter(struct cycle *cycle, struct p2l_instruction *row)
@@ -190,7 +198,8 @@ static int enter(struct cycle *cycle, struct p2l_instruction *row)
     int count = plain_legs(cycle, row->id, legs);
     size_t size = 3;
 
-    if (count <= 0 || !p2l_may_settle(cycle->dealings, cycle->calendar, row, legs, count))
+    if (count <= 0 || !p2l_may_settle(cycle->dealings, cycle->calendar, row, legs, count) ||
+        p2l_uses_commitments(journal->state, row, count))
         return 0;
     entry[2] = (uint8_t)(0x90 | count);
     for (int i = 0; i < count; i++) {
@@ -200,6 +209,7 @@ static int enter(struct cycle *cycle, struct p2l_instruction *row)
         memcpy(entry + size, legs[i].fields.data, legs[i].fields.size);
         size += legs[i].fields.size;
     }
+    entry[size] = entry[size + 2] = FALSE_BYTE; /* neither removed nor gridlocked */
     p2l_store64(rank, row->entry.height);
     memcpy(rank + 8, row->id, 32);
     cycle->numbers[ENTERED]++;
@@ -268,7 +278,7 @@ static int mark_settled(struct cycle *cycle, const uint8_t rank[RANK])
     int count = plain_legs(cycle, rank + 8, legs);
 
     if (count <= 0 || day < 0 || !p2l_instruction_read(dealings->journal.state, rank + 8, &row) ||
-        p2l_may_bring_claim(dealings, &row, legs, count))
+        p2l_may_bring_claim(dealings, &row, legs, count) || !p2l_free_credit(dealings, &row, legs, count, 0))
         return 0;
     p2l_set_settled(dealings, cycle->calendar, &row, day);
     row.irrevocable = (struct p2l_moment){cycle->numbers[IRREVOCABLE_HEIGHT], cycle->numbers[IRREVOCABLE_MS]};
@@ -287,7 +297,7 @@ static int confirm(struct cycle *cycle)
         struct p2l_reader reader;
         struct p2l_span key, entry;
         struct p2l_leg leg;
-        uint64_t count, is_removed;
+        uint64_t count;
         p2l_cursor_open(&cursor, cycle->dealings->journal.state, NETTING, prefix, 1 + CYCLE_ID,
                         cycle->cursor_size != 0 ? cycle->cursor : NULL);
         if (!p2l_cursor_next(&cursor, &key, &entry))
@@ -298,9 +308,7 @@ static int confirm(struct cycle *cycle)
         while (count-- > 0)
             if (!p2l_leg_read(&reader, &leg))
                 return 0;
-        if (!p2l_read_uint(&reader, &is_removed))
-            return 0;
-        if (is_removed)
+        if (!next_is_false(&reader))
             break;
         memcpy(cycle->cursor, key.data, KEY);
         cycle->cursor_size = KEY;

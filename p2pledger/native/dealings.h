@@ -53,6 +53,17 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
 /* A participant settles an instruction. */
 int p2l_settle(struct p2l_dealings *dealings, const struct p2l_settle *operation);
 
+/* The steps of a settlement that a netting cycle shares. The first: nothing but missing units could stop it now. */
+int p2l_may_settle(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                   const struct p2l_instruction *row, const struct p2l_leg *legs, int count);
+int p2l_may_bring_claim(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
+                        const struct p2l_leg *legs, int count);
+/* The row is locked and final as of now, on this day. It is not written. */
+void p2l_set_settled(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                     struct p2l_instruction *row, int64_t day);
+/* One piece of the close of a netting cycle (cycles.c), if the first item of the queue stands for one. The item stays. */
+int p2l_advance_cycle(struct p2l_dealings *dealings, const uint8_t item[41], uint64_t *cost);
+
 /* The operation that takes lots of an offer. One that was placed in the same execution is not there yet. The
  * books have no notes yet. */
 struct p2l_take {

@@ -190,9 +190,30 @@ enum {
     NETTING_BOTH = 2,
 };
 
-/* The kind of rows with the terms of a market. */
+/* Phases of a netting cycle. */
+enum {
+    PHASE_OPEN = 0,
+    PHASE_GATHERING = 1,
+    PHASE_PAYING_IN = 2,
+    PHASE_REMOVING = 3,
+    PHASE_RESTORING = 4,
+    PHASE_COVERING = 5,
+    PHASE_PAYING_OUT = 6,
+    PHASE_CONFIRMING = 7,
+    PHASE_CLOSED = 8,
+};
+
+/* Kinds of rows of netting, and what else a cycle reads. */
 enum {
     NETTING_MARKET = 1,
+    NETTING_MEMBER = 2,
+    NETTING_CYCLE = 3,
+    NETTING_NET = 4,
+    NETTING_ENTRY = 5,
+    NETTING_GIVES = 7,
+    NETTING_PIECE = 256,
+    ORDERED_ACCOUNT = 1,
+    DUE_PER_BLOCK = 29,
 };
 
 /* Who instructs. */

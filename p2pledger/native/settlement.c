@@ -93,8 +93,8 @@ static int venue_is_on(const struct p2l_dealings *dealings, const struct p2l_ins
 }
 
 /* Whether the income of what is given may belong to the other side than to the one that has it: by the days of the trade. */
-static int may_bring_claim(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
-                           const struct gift *gifts, int count)
+int p2l_may_bring_claim(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
+                        const struct p2l_leg *legs, int count)
 {
     const struct p2l_state *state = dealings->journal.state;
     for (int i = 0; i < count; i++) {
@@ -102,9 +102,9 @@ static int may_bring_claim(const struct p2l_dealings *dealings, const struct p2l
         uint64_t due_before, made_before, made_from;
         struct p2l_reader reader;
         struct p2l_span found;
-        if (!(p2l_asset_find(dealings->assets, state, gifts[i].asset)->flags & ASSET_CLAIMS))
+        if (!(p2l_asset_find(dealings->assets, state, legs[i].asset)->flags & ASSET_CLAIMS))
             continue;
-        memcpy(key + 1, gifts[i].asset, 16);
+        memcpy(key + 1, legs[i].asset, 16);
         if (!p2l_state_get(state, CORPORATE_ACTIONS, key, &found))
             return 1;
         reader = p2l_reader_over(found);
@@ -134,12 +134,40 @@ static int move_all(struct p2l_dealings *dealings, const uint8_t *id, const stru
 
 /* One instruction ----------------------------------------------------------------------------------------------- */
 
+int p2l_may_settle(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                   const struct p2l_instruction *row, const struct p2l_leg *legs, int count)
+{
+    struct p2l_instruction follower;
+    struct gift gifts[P2L_LEGS_MAX];
+    const uint8_t *makers[2];
+    int gift_count = add_up(legs, count, gifts);
+    int64_t day;
+    if (gift_count < 0 || !is_ready(dealings, row) || !find_day(dealings, calendar, row, &day) ||
+        (row->has_pair && !p2l_instruction_read(dealings->journal.state, row->pair, &follower)))
+        return 0;
+    makers[0] = row->by;
+    makers[1] = row->has_pair ? follower.by : row->by;
+    return is_permitted(dealings, makers, gifts, gift_count) && venue_is_on(dealings, row, gifts, gift_count);
+}
+
+void p2l_set_settled(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                     struct p2l_instruction *row, int64_t day)
+{
+    row->settlement = SETTLED;
+    row->irrevocable = row->final = (struct p2l_moment){dealings->height, dealings->time_ms};
+    row->effective_day = (uint64_t)day;
+    row->settle_from_ms = (uint64_t)p2l_calendar_opening_ms(calendar, day);
+    row->rules_version = SETTLEMENT_RULES;
+    row->calendar_version = calendar->version;
+    row->rule_size = 0;
+    p2l_instruction_reason(row, "");
+}
+
 /* 1 if it has settled; else 0, and what was written of it is to be taken back. */
 static int settle(struct p2l_dealings *dealings, const uint8_t *id, uint8_t operation, uint64_t *cost)
 {
     struct p2l_journal *journal = &dealings->journal;
     const struct p2l_state *state = journal->state;
-    const struct p2l_moment now = {dealings->height, dealings->time_ms};
     struct p2l_instruction row, follower;
     struct p2l_leg legs[P2L_LEGS_MAX];
     struct gift gifts[P2L_LEGS_MAX];
@@ -161,19 +189,12 @@ static int settle(struct p2l_dealings *dealings, const uint8_t *id, uint8_t oper
     makers[0] = row.by;
     makers[1] = row.has_pair ? follower.by : row.by;
     if (gift_count < 0 || !is_permitted(dealings, makers, gifts, gift_count) ||
-        !venue_is_on(dealings, &row, gifts, gift_count) || may_bring_claim(dealings, &row, gifts, gift_count) ||
+        !venue_is_on(dealings, &row, gifts, gift_count) || p2l_may_bring_claim(dealings, &row, legs, leg_count) ||
         !p2l_free_credit(dealings, &row, legs, leg_count, operation) ||
         !move_all(dealings, id, legs, leg_count, gifts, gift_count, operation))
         return 0;
 
-    row.settlement = SETTLED;
-    row.irrevocable = row.final = now;
-    row.effective_day = (uint64_t)day;
-    row.settle_from_ms = (uint64_t)p2l_calendar_opening_ms(calendar, day);
-    row.rules_version = SETTLEMENT_RULES;
-    row.calendar_version = calendar->version;
-    row.rule_size = 0;
-    p2l_instruction_reason(&row, "");
+    p2l_set_settled(dealings, calendar, &row, day);
     *cost = row.leg_count;
     return p2l_instruction_due(journal, &row, 0, 0) &&
            (row.has_pair ? p2l_instruction_write_both(journal, &row, &follower) : p2l_instruction_write(journal, &row));
@@ -196,7 +217,7 @@ int p2l_settle(struct p2l_dealings *dealings, const struct p2l_settle *operation
 
 /* What is due --------------------------------------------------------------------------------------------------- */
 
-/* The first item of the queue, if it is an instruction whose time has come. */
+/* The first item of the queue, if it is an instruction or a cycle whose time has come. */
 static int next_due(const struct p2l_dealings *dealings, uint8_t key[41])
 {
     struct p2l_cursor cursor;
@@ -207,7 +228,21 @@ static int next_due(const struct p2l_dealings *dealings, uint8_t key[41])
         return 0;
     memcpy(key, found.data, 41);
     p2l_store64(now, dealings->time_ms);
-    return memcmp(key, now, sizeof now) <= 0 && (key[8] == DUE_SETTLE || key[8] == DUE_RECYCLE);
+    return memcmp(key, now, sizeof now) <= 0 && (key[8] == DUE_SETTLE || key[8] == DUE_RECYCLE || key[8] == DUE_CYCLE);
+}
+
+/* Keeps what an item has written if it is done, and takes it back otherwise. */
+static int keep_if(struct p2l_dealings *dealings, int is_done, size_t told)
+{
+    if (is_done) {
+        p2l_books_keep(dealings->books);
+        p2l_journal_keep(&dealings->journal);
+    } else {
+        p2l_books_take_back(dealings->books);
+        p2l_journal_take_back(&dealings->journal);
+        dealings->moved->size = told;
+    }
+    return is_done;
 }
 
 int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t budget,
@@ -228,14 +263,11 @@ int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, u
     while (dealings.conditions != NULL && moved->cost < budget && next_due(&dealings, key)) {
         size_t told = moved->size;
         uint64_t cost = 0;
-        if (!p2l_journal_delete(&dealings.journal, DUE, key) || !settle(&dealings, key + 9, 0, &cost)) {
-            p2l_books_take_back(&books);
-            p2l_journal_take_back(&dealings.journal);
-            moved->size = told;
+        int has_settled = key[8] != DUE_CYCLE && p2l_journal_delete(&dealings.journal, DUE, key) &&
+                          settle(&dealings, key + 9, 0, &cost);
+        if (!keep_if(&dealings, has_settled, told) &&
+            (dealings.journal.status != P2L_OK || !keep_if(&dealings, p2l_advance_cycle(&dealings, key, &cost), told)))
             break;
-        }
-        p2l_books_keep(&books);
-        p2l_journal_keep(&dealings.journal);
         moved->cost += cost;
     }
     status = dealings.journal.status;

@@ -3,11 +3,12 @@
 python -m tests.core.test_numbers     writes p2pledger/native/numbers.h anew
 """
 
+from dataclasses import fields
 from pathlib import Path
 
 import p2pledger
 from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays
-from p2pledger.ledger.market.conditions.markets import MarketRow
+from p2pledger.ledger.market.conditions.markets import MarketRow, Member
 from p2pledger.ledger.market.dealings.commitments import CommitmentRow
 from p2pledger.ledger.market.dealings.credit import UseRow
 from p2pledger.ledger.market.dealings.instructions import (
@@ -18,6 +19,7 @@ from p2pledger.ledger.market.dealings.instructions import (
     Settlement,
 )
 from p2pledger.ledger.market.dealings.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
+from p2pledger.ledger.market.dealings.netting import cycles
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.primitives.credit_statements import CheckVerdict
@@ -29,6 +31,7 @@ from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.transactions import Lock, Release, Transfer
 
 HEADER = Path(p2pledger.__file__).parent / "native" / "numbers.h"
@@ -54,6 +57,17 @@ def rendered() -> str:
         "SETTLEMENT_RULES": RULES_VERSION,
         "CLAIM_DAYS": ClaimDays.kind,
     }
+    netting = {
+        "NETTING_MARKET": MarketRow.kind,
+        "NETTING_MEMBER": Member.kind,
+        "NETTING_CYCLE": cycles.CycleRow.kind,
+        "NETTING_NET": cycles.Net.kind,
+        "NETTING_ENTRY": cycles.Entry.kind,
+        "NETTING_GIVES": cycles.Gives.kind,
+        "NETTING_PIECE": cycles.PIECE,
+        "ORDERED_ACCOUNT": int(AccountFlag.ORDERED),
+        "DUE_PER_BLOCK": 1 + [field.name for field in fields(Parameters)].index("due_per_block"),
+    }
     groups = (
         ("Operations", {name: kind.code for name, kind in operations.items()}),
         ("Tables of the state", {table.name: int(table) for table in Table}),
@@ -68,7 +82,8 @@ def rendered() -> str:
         ("Kinds of assets", {f"KIND_{kind.name}": int(kind) for kind in AssetKind}),
         ("What becomes of an instruction after the cut-off", {f"LATE_{kind.name}": int(kind) for kind in Lateness}),
         ("Modes of netting", {f"NETTING_{mode.name}": int(mode) for mode in NettingMode}),
-        ("The kind of rows with the terms of a market", {"NETTING_MARKET": MarketRow.kind}),
+        ("Phases of a netting cycle", {f"PHASE_{phase.name}": int(phase) for phase in cycles.Phase}),
+        ("Kinds of rows of netting, and what else a cycle reads", netting),
         ("Who instructs", {f"ORIGIN_{origin.name}": int(origin) for origin in Origin}),
         ("Where an instruction stands", {status.name: int(status) for status in _STATUSES}),
         ("Limits of instructions, the version of their rules, and the kind of rows with days of market claims", limits),

@@ -1,6 +1,6 @@
 """Markets that net: their terms, their members, and the times at which their instructions are tried.
 
-A market is a calendar. One without a ``MarketRow`` settles gross. The core reads the mode and the times from the same
+A market is a calendar. One without a ``MarketRow`` settles gross. The core reads cycle, mode and times from the same
 row (``native/calendars.c``): what changes here changes there.
 """
 
@@ -42,6 +42,7 @@ class MarketRow(PartRow):
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 1
 
+    cycle: int
     mode: NettingMode
     times: tuple[int, ...]
     name: str
@@ -51,7 +52,6 @@ class MarketRow(PartRow):
     publishers: tuple[bytes, ...]
     greatest_age: int
     terms: int = 1
-    cycle: int = 1
     members: int = 0
 
     @property

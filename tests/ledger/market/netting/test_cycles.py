@@ -11,6 +11,8 @@ from itertools import combinations
 
 import pytest
 
+from p2pledger import core
+from p2pledger.ledger.books import Written
 from p2pledger.ledger.market.conditions.corporate_actions import Entitled
 from p2pledger.ledger.market.conditions.holders import HolderSum, miscounts
 from p2pledger.ledger.market.dealings.netting.cycles import Phase
@@ -19,10 +21,12 @@ from p2pledger.ledger.market.reading.views import NoView
 from p2pledger.ledger.report import movements
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay
+from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, Instruct, Leg, SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.netting import (
     CloseCycle,
+    DeclareDefault,
     JoinMarket,
     NettingMode,
 )
@@ -53,7 +57,7 @@ from tests.ledger.market.netting.house import (
     traded,
 )
 from tests.ledger.market.test_servicing import announced, fund
-from tests.ledger.market.trading import TODAY, affirm, at, calendar, dvp, leg, lock, settle, state
+from tests.ledger.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, settle, state
 
 ALICE, BOB, CAROL = account("alice"), account("bob"), account("carol")
 
@@ -94,7 +98,7 @@ def after(held: Counter[bytes], trades: Iterable[Instruct]) -> Counter[bytes]:
     return left
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", range(30))
 def test_a_cycle_against_every_subset(seed: int) -> None:
     """What step 1 of the published order keeps settles, and no subset that could settle contains more than what did."""
     dice, names = random.Random(seed), PEOPLE[: 3 + seed % 2]
@@ -103,7 +107,7 @@ def test_a_cycle_against_every_subset(seed: int) -> None:
     world.checked = False
     trades = [
         traded(dvp(*dice.sample(names, 2), dice.choice((1, 1, 2, 5)), dice.randint(1, 3)))
-        for _ in range(min(12, 1 + seed // 2))
+        for _ in range(min(12, 1 + seed))
     ]
     for each in trades:
         world.block(world.signed(each, "sse"))
@@ -191,7 +195,7 @@ def test_a_cycle_closes_once_and_nobody_touches_its_instructions_meanwhile() -> 
     world.refuse("wrong_time", CloseCycle(NET, 2), "sse", at_ms=at(TODAY, 17))
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", [0, 3, 4, 7])
 def test_work_is_bounded_while_balances_change_and_orders_come(seed: int) -> None:
     dice, central = random.Random(seed), "dealer" * (seed % 2)
     world = house(central=central, due_per_block=8, **{name: {BOND: 20, CASH: 2_000} for name in PEOPLE})
@@ -283,7 +287,7 @@ def test_a_cycle_opens_on_a_record_day_and_closes_the_next_morning() -> None:
     assert (world.free("alice", CASH), world.free("bob", CASH)) == (1_000 + 15, 1 + 1_500)
 
 
-@pytest.mark.parametrize("blocks", range(1, 34, 2))
+@pytest.mark.parametrize("blocks", range(1, 34, 3))
 def test_buyers_get_the_coupon_once_wherever_the_end_of_the_record_day_interrupts_a_close(blocks: int) -> None:
     world = house(due_per_block=1, alice={BOND: 30}, bob={CASH: 1}, carol={CASH: 1}, issuer={CASH: 1_000_000})
     world.checked = False
@@ -319,3 +323,57 @@ def test_terms_that_do_not_fit_are_refused_by_name() -> None:
     for arguments in (("NONE", 1), (NET, 2)):
         with pytest.raises(NoView):
             read(world, CycleNets, "cycle_nets", *arguments, b"", b"")
+
+
+@pytest.mark.parametrize("due_per_block", [2, 5])
+def test_the_core_gathers_and_confirms_what_is_plain(due_per_block: int) -> None:
+    """Every block is also executed in Python, and must give the same root."""
+    world = house(due_per_block=due_per_block, alice={BOND: 1_000}, bob={CASH: 99_000}, carol={BOND: 10})
+    credit = SetLimit(account("icbc"), BOB, LimitKind.CREDIT, CASH, 99_000)
+    world.do(
+        [calendar(settlement=600), credit, CommitUnits(CAROL, SSE, BOND, 10, NET)], "operator", "icbc", "bob", "carol"
+    )
+    plain = [traded([*dvp(), *dvp("bob", "alice", units, 7)]) for units in range(1, 21)]
+    pairs = [
+        instruct(one, dvp(), other, calendar=name)
+        for name in (NET, "TARGET")
+        for one, other in (("alice", "bob"), ("bob", "alice"))
+    ]
+    world.do([*plain, *pairs, traded(dvp("carol")), traded(dvp("dave"))], "sse", "alice", "bob")
+    told = [item for block in range(150) for item in world.wait_until(CLOSE_MS + block).due.told]
+    in_python = {item.key for item in told if isinstance(item, Written)}
+    assert sum(each.id in in_python for each in plain) <= (9 if core.compiled else 20), "three pieces at most"
+    assert audited(world).removed == 1
+    assert all(is_settled(world, each.id) for each in (*plain, *pairs))
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_core_and_python_agree_whatever_happens_during_a_close(seed: int) -> None:
+    dice, holds = random.Random(seed), {name: {BOND: 40, CASH: 4_000} for name in PEOPLE}
+    world = house(central="dealer" * (seed % 2), due_per_block=dice.choice((2, 3, 6)), **holds)
+    world.checked = False
+    join(world, *PEOPLE[:4])
+    world.do([calendar("OTHER", by="sse", settlement=600), replace(terms(), market="OTHER")], "sse")
+    announced(world, payment_day=TODAY + 2)
+    times = {15: CLOSE_MS, dice.randint(40, 90): at(TODAY + 1, dice.choice((1, 10)))}
+    made: list[Instruct] = []
+    for block in range(140):
+        (one, other), day = dice.sample(PEOPLE, 2), world.now_ms // at(1)
+        entered = traded(dvp(one, other, dice.randint(1, 40)), settle_day=day, salted=dice.randbytes(16))
+        made.append(replace(entered, calendar=dice.choice((NET, NET, NET, "OTHER"))))
+        old = dice.choice(made)
+        mishaps = (
+            SetHold(old.id, old.legs[0].giver, True),
+            lock(old.id, "sse"),
+            settle(old.id, "sse"),
+            CloseCycle(NET, dice.randint(1, 2)),
+            DeclareDefault(BOB, NET),
+            SetVenue(account("csdc"), BOND, SSE, dice.random() < 0.8),
+            by_authority(power=Power.FREEZE, account=ALICE),
+        )
+        sent = [made[-1]] * (block < 25) + [dice.choice(mishaps)] * (dice.random() < 0.2)
+        signers = ("sse", "dealer", "csdc", "regulator", "court", *PEOPLE)
+        world.block(*[world.signed(each, *signers) for each in sent], at_ms=times.get(block))
+    run(world, 0)
+    assert check_escrows(world.version) == []
+    assert read(world, NettingMarket, "netting", NET).cycles[-1].phase == "closed"

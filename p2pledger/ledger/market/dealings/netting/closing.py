@@ -19,6 +19,7 @@ the close. An idle market makes no work.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from itertools import groupby, islice
 from types import MappingProxyType
 from typing import Final
 
@@ -116,8 +117,9 @@ def begin_closing(cycle: Cycle, due_ms: int) -> None:
 
 
 def _advance(cycle: Cycle) -> int:
+    # Its item is back in the queue before gathering reads that, as in the core, which never takes it out.
+    cycle.set_due(cycle.row.due_ms)
     _PHASES[cycle.row.phase](cycle)
-    cycle.set_due(0 if cycle.row.phase is Phase.CLOSED else cycle.row.due_ms)
     cycle.save()
     return cycle.cost
 
@@ -224,7 +226,9 @@ def pay_out_before_record_days(books: Books, place: BlockContext) -> None:
 def _confirm(cycle: Cycle) -> None:
     books, place, irrevocable = cycle.books, cycle.place, cycle.row.irrevocable
     settled = replace(place, time_ms=irrevocable.time_ms) if cycle.row.is_before_record else place
-    page = cycle.page(Entry, cycle.budget // 2)
+    # A piece has only settled instructions or only removed ones, so that the core can do the first kind.
+    entries = islice(books.rows(Entry, Entry.prefix(cycle.id), cycle.row.cursor or None), cycle.budget)
+    page = next((list(run) for _, run in groupby(entries, lambda found: found[1].is_removed)), [])
     if not page:
         _end(cycle)
         return
@@ -265,6 +269,7 @@ def _end(cycle: Cycle) -> None:
     """The cycle is closed, and the next one opens."""
     books, place, market = cycle.books, cycle.place, replace(cycle.market, cycle=cycle.market.cycle + 1)
     cycle.begin(Phase.CLOSED)
+    cycle.set_due(0)
     cycle.row = replace(cycle.row, closed=Moment(place.height, place.time_ms))
     books.put(MarketRow, MarketRow.key(market.id), market)
     books.put(CycleRow, CycleRow.key(cycle_id(market, market.cycle)), CycleRow(place.time_ms))

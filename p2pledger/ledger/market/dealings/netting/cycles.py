@@ -3,6 +3,8 @@
 A *position* is an asset and an account (48 bytes). The *rank* of an instruction is the height at which it entered the
 ledger and its identifier (40 bytes), so the oldest sorts first. ``CycleRow``, ``Net`` and ``Entry`` stay as the record
 of a cycle. ``Short``, ``Gives`` and ``Brings`` exist only while it closes; a market closes one cycle at a time.
+
+The core gathers and confirms plain instructions itself (``native/cycles.c``): what changes here changes there.
 """
 
 from __future__ import annotations
@@ -10,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
-from hashlib import sha256
 from itertools import islice
 from typing import ClassVar, Final, TypeVar
 
@@ -26,10 +27,12 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.netting import NettingMode
 
 __all__ = [
+    "PIECE",
     "STOPPED",
     "Brings",
     "Cycle",
@@ -50,7 +53,8 @@ RowT = TypeVar("RowT", bound=PartRow)
 
 STOPPED: Final = int(AssetFlag.INACTIVE | AssetFlag.UNAPPROVED | AssetFlag.QUARANTINED)
 """Flags of an asset that nobody can pay in."""
-_PIECE: Final = 256
+PIECE: Final = 256
+"""The cost after which a piece of work ends, unless a block allows less."""
 _INVERTED: Final = bytes(range(255, -1, -1))
 
 
@@ -179,7 +183,7 @@ def rank_of(identifier: bytes, row: InstructionRow) -> bytes:
 
 def piece_of(place: BlockContext) -> int:
     """The cost after which one piece of work ends."""
-    return min(_PIECE, place.spec.parameters.due_per_block)
+    return min(PIECE, place.spec.parameters.due_per_block)
 
 
 def effect_of(legs: Sequence[LegRow]) -> dict[bytes, int]:
@@ -327,4 +331,4 @@ class Cycle:
 
 def _hashed(position: bytes) -> bytes:
     """A key has no room for both a position and a rank."""
-    return sha256(position).digest()[:24]
+    return tagged_hash(OBJECT_TAG, position)[:24]

@@ -105,6 +105,7 @@ class SetNettingRule:
             raise Refused(Reason.NOT_PERMITTED, calendar.title)
         _require_sound(books, calendar, operation)
         market = MarketRow(
+            1,
             operation.mode,
             operation.times,
             calendar.name,
