@@ -2,15 +2,37 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.dealings.fails.parts import Pieces
-from p2pledger.ledger.market.dealings.instructions import legs_of, require_instruction
+from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow, legs_of, require_instruction
 from p2pledger.ledger.market.dealings.netting.novation import NOVATED, side_id
 from p2pledger.primitives.market.fails import part_id
 
-__all__ = ["successors_of"]
+__all__ = ["agreed_legs", "pieces_of", "successors_of"]
+
+
+def pieces_of(books: Books, key: bytes, row: InstructionRow) -> list[bytes]:
+    """The principal instructions that came directly from this one."""
+    pieces = books.row(Pieces, Pieces.key(key)) or Pieces()
+    made = [part_id(key, number + 1) for number in range(pieces.parts + pieces.allocations)]
+    if row.rule == NOVATED:
+        made += sorted({side_id(key, side) for leg in legs_of(books, key) for side in (leg.giver, leg.taker)})
+    return made
+
+
+def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
+    """The legs of an instruction before any part of it settled."""
+    cut = books.row(Pieces, Pieces.key(identifier))
+    if cut is None:
+        return legs_of(books, identifier)
+    amounts: Counter[tuple[bytes, bytes, bytes]] = Counter()
+    for each in (identifier, *(part_id(identifier, number + 1) for number in range(cut.parts))):
+        for leg in legs_of(books, each):
+            amounts[leg.giver, leg.taker, leg.asset] += leg.amount
+    return [LegRow(*sides, amount) for sides, amount in amounts.items()]
 
 
 def successors_of(books: Books, principal: bytes) -> Iterator[bytes]:
@@ -18,9 +40,6 @@ def successors_of(books: Books, principal: bytes) -> Iterator[bytes]:
     waiting = [principal]
     while waiting:
         key = waiting.pop()
-        pieces = books.row(Pieces, Pieces.key(key)) or Pieces()
-        made = [part_id(key, number + 1) for number in range(pieces.parts + pieces.allocations)]
-        if require_instruction(books, key).rule == NOVATED:
-            made += sorted({side_id(key, side) for leg in legs_of(books, key) for side in (leg.giver, leg.taker)})
+        made = pieces_of(books, key, require_instruction(books, key))
         yield from made
         waiting += made

@@ -3,23 +3,20 @@
 A trade is a delivery of securities against money that goes the other way. It settles in one of three ways: by an
 instruction, by transfers in one transaction, or by taking a standing offer. Where several deliveries share their
 payments (a basket), the ledger does not know the price of each, and the line has none.
-
-A trade that a central counterparty has split counts once: when its buyer gets the securities, under its first seller.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from decimal import Decimal
 from functools import cache, lru_cache, partial
 from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow, legs_of, require_instruction
-from p2pledger.ledger.market.dealings.netting.novation import NOVATED
+from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow, Moment, legs_of, require_instruction
 from p2pledger.ledger.market.dealings.offers import OfferRow
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.instructions import concerns
@@ -30,7 +27,7 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.transactions import SignedTransaction, Transfer
 from p2pledger.reports.blocks import block_at
 from p2pledger.reports.names import amount_of, party_text
-from p2pledger.reports.successors import successors_of
+from p2pledger.reports.successors import agreed_legs, pieces_of
 from p2pledger.server.index.past import Past
 
 __all__ = ["Trade", "trades"]
@@ -77,26 +74,48 @@ def trades(
     """The trades that settled above height ``after``, block by block. ``asset``: 16 bytes, or the 12 of an ISIN."""
     books, pricing = read.books, _Pricing(read)
     wanted_party, wanted_venue = (party_text(books, each) if each else "" for each in (party, venue))
-    settled: defaultdict[int, list[bytes]] = defaultdict(list)
-    novated: dict[bytes, bytes] = {}
-    for key, row in books.rows(InstructionRow):
-        if row.is_principal and row.rule == NOVATED:
-            novated.update(dict.fromkeys(successors_of(books, key), key))
-        if row.is_principal and row.final.height > after:
-            settled[row.final.height].append(key)
+    settled: defaultdict[int, list[tuple[bytes, Moment]]] = defaultdict(list)
+    for key, moment in sorted(_first_settled(read, after, wanted_party).items()):
+        settled[moment.height].append((key, moment))
     heights: Sequence[int] = sorted(settled) if venue else range(after + 1, read.place.height + 1)
     for height in reversed(heights) if newest_first else heights:
         # Each block reads the state at least once, so that a state with a time limit ends a long search.
         read.version.get(InstructionRow.table, bytes(32))
-        found = [
-            trade for key in settled.get(height, ()) for trade in pricing.of_instruction(key, novated.get(key, key))
-        ]
+        found = [trade for each in settled.get(height, ()) for trade in pricing.of_instruction(*each)]
         if not venue:
             found += pricing.of_transactions(past, height)
         for trade in reversed(found) if newest_first else found:
             is_wanted = wanted_venue in ("", trade.venue) and wanted_party in ("", trade.seller, trade.buyer)
             if is_wanted and trade.security.startswith(asset):
                 yield trade
+
+
+def _first_settled(read: Reading, after: int, party: str) -> dict[bytes, Moment]:
+    """The instructions that stand for a trade, each with the moment at which its first piece settled.
+
+    A party that is no side of the whole trade, such as the central counterparty, gets its own pieces instead.
+    """
+    books, whole_of, settled = read.books, dict[bytes, bytes](), dict[bytes, Moment]()
+    for key, row in books.rows(InstructionRow):
+        if row.is_principal:
+            whole_of.update(dict.fromkeys(pieces_of(books, key, row), key))
+            if row.final.height:
+                settled[key] = row.final
+
+    @cache
+    def is_told(key: bytes) -> bool:
+        names = (party_text(books, side) for leg in legs_of(books, key) for side in (leg.giver, leg.taker))
+        return concerns(read, key, require_instruction(books, key)) and (not party or party in names)
+
+    first: dict[bytes, Moment] = {}
+    for key, moment in settled.items():
+        trade = piece = key
+        while piece in whole_of:
+            piece = whole_of[piece]
+            trade = piece if is_told(piece) else trade
+        if trade not in first or moment.height < first[trade].height:
+            first[trade] = moment
+    return {key: moment for key, moment in first.items() if moment.height > after}
 
 
 class _Pricing:
@@ -108,22 +127,15 @@ class _Pricing:
         self._holder = lru_cache(_MOST_REMEMBERED)(partial(holder_of, read.books))
         self._name = lru_cache(_MOST_REMEMBERED)(partial(party_text, read.books))
 
-    def of_instruction(self, key: bytes, original: bytes) -> Iterator[Trade]:
-        """``original``: the trade of which it is a side with a central counterparty, or itself."""
+    def of_instruction(self, key: bytes, settled: Moment) -> Iterator[Trade]:
         books = self._read.books
         row = require_instruction(books, key)
-        agreed = row if key == original else require_instruction(books, original)
-        if not concerns(self._read, original, agreed):
-            return
-        venue = self._name(agreed.by) if agreed.origin is Origin.VENUE else ""
-        for part, (delivery, payment) in enumerate(self._paired(legs_of(books, key)), 1):
-            if key != original:
-                if delivery.giver != row.by:
-                    continue
-                sellers = {(leg.taker, leg.asset): leg.giver for leg in legs_of(books, original)}
-                delivery = replace(delivery, giver=sellers.get((row.counterparty, delivery.asset), row.by))
-            values = *self._terms(delivery, payment), row.reference, row.trade_day, "instruction", key, part
-            yield Trade(row.final.time_ms, row.final.height, venue, *values)
+        if concerns(self._read, key, row):
+            venue = self._name(row.by) if row.origin is Origin.VENUE else ""
+            what = row.reference, row.trade_day, "instruction", key
+            for part, pair in enumerate(self._paired(agreed_legs(books, key)), 1):
+                values = *self._terms(*pair), *what, part
+                yield Trade(settled.time_ms, settled.height, venue, *values)
 
     def of_transactions(self, past: Past, height: int) -> Iterator[Trade]:
         ids, codes, _ = past.index.receipts(height)

@@ -83,6 +83,8 @@ def test_a_split_trade_counts_once_and_has_one_trail(cluster: Cluster, market: M
         catch_up(cluster)
     lines = [line for line in market.lines("report", "feed", of="reference venue seller buyer") if line[0] == "BOTH"]
     assert lines == [("BOTH", "VENUE-A", "broker-3", "broker-4")]
+    sides = market.lines("report", "feed", "--party", "CCDC", of="seller buyer")
+    assert sorted(sides) == [("CCDC", "broker-4"), ("broker-3", "CCDC")]
     steps = market.lines("audit", "trail", "BOTH", "--proof", tmp_path / "p")
     assert len({each["of"] for step in steps for each in step["changes"] if each["record"] == "instruction"}) == 3
     assert market.lines("audit", "trail", "broker-3", "--proof", tmp_path / "p")

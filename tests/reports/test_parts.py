@@ -24,6 +24,13 @@ def test_what_settled_and_what_is_open_add_up_to_the_block() -> None:
         list(ledger.events("broker-1", after=last, until=last + 1))  # Until the index has it all.
 
         feed = market.lines("report", "feed", of="reference quantity price")
-        assert feed == [("B/2", "30", "10.00"), ("B/1/1", "20", "10.00")]
+        assert feed == [("B", "100", "10.00")]
         assert market.lines("report", "exposure", of="asset trades") == [(BOND, "50"), (CASH, "500.00")]
         assert market.lines("report", "venues", of="settled failed cancelled waiting") == [(1, 0, 0, 1)]
+
+        do.instruct(by="VENUE", origin="venue", reference="P", tolerance=0, leg_count=2, legs=legs, **days).check()
+        do.settle_part(instruction="P", by="broker-1", asset=BOND, quantity=10).check()
+        last = do.settle(instruction="P", by="VENUE").check().height
+        list(ledger.events("broker-1", after=last, until=last + 1))
+        reported = market.lines("report", "transactions", of="f3_venue_reference f30_quantity f35_net_amount")
+        assert reported == [("B", "100", "1000.00"), ("P", "100", "1000.00")]
