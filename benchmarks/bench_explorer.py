@@ -1,13 +1,13 @@
 """What the explorer costs a network, and how its readers of events fare.
 
-python benchmarks/bench_explorer.py turns [--rate 12000] [--rounds 5]
+python benchmarks/bench_explorer.py turns [--rate 24000] [--rounds 5]
     trades a second that four nodes settle when more are offered, by turns: bare, and with index, explorer and a
     recorded client at the first node. The client repeats explorer_visit.json and follows the events of a broker
 python benchmarks/bench_explorer.py readers [--readers 100] [--pause 60]
     so many readers follow a broker while he trades. A third of them stops reading for the pause, a third hangs up and
     resumes with Last-Event-ID. Exit code 1 unless each has every block and every movement once, in order
 python -m benchmarks.bench_explorer record
-    writes explorer_visit.json anew: what Chromium asks while it stays two seconds on each page of a busy market
+    writes explorer_visit.json anew: what Chromium asks while it stays two seconds on each of six pages
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ from p2pledger.cluster.directory import usage_of
 
 VISIT = Path(__file__).with_name("explorer_visit.json")
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
+STAY_S = 2
 PAGES = ("", "?member=broker-1", "?trades", f"?instrument={CASH}", "?exceptions", "?network")
 
 
@@ -192,29 +193,29 @@ def readers(many: int, pause_s: float) -> None:
 
 
 def record() -> None:
-    from tests.web.browser.conftest import chromium
+    from tests.web.browser.conftest import Page, chromium
 
     with sync.Cluster(1, seed=7, index=True) as cluster, explorer(cluster.directory) as (port, _), chromium() as driver:
-        ledger, address = cluster.ledger("broker-1"), f"http://127.0.0.1:{port}"
-        for query in PAGES:
-            driver.get(f"{address}/{query}")
-            until_s = time.monotonic() + 2
-            while time.monotonic() < until_s:
-                ledger.transfer("broker-1", "broker-2", CASH, 1).check()
-                time.sleep(0.2)
-        noted = [json.loads(entry["message"])["message"] for entry in driver.get_log("performance")]
-    sent = [each["params"] for each in noted if each["method"] == "Network.requestWillBeSent"]
-    asked = [(each["timestamp"], each["request"]["url"].removeprefix(address)) for each in sent]
-    asked = [(at_s, path) for at_s, path in asked if path.startswith("/api/") and path != "/api/v1/live"]
-    VISIT.write_text(
-        "[\n" + ",\n".join(json.dumps([round(at_s - asked[0][0], 2), path]) for at_s, path in asked) + "\n]\n"
-    )
+        ledger, page = cluster.ledger("broker-1"), Page(driver, f"http://127.0.0.1:{port}")
+        lines = []
+        for number, query in enumerate(PAGES):
+            (page.go if number else page.open)(query)
+            ledger.transfer("broker-1", "broker-2", CASH, 1).check()
+            time.sleep(STAY_S)
+            noted = [json.loads(entry["message"])["message"] for entry in page.logged("performance")]
+            sent = [each["params"]["request"]["url"] for each in noted if each["method"] == "Network.requestWillBeSent"]
+            paths = [url.removeprefix(page.address) for url in sent if "/api/" in url and not url.endswith("/live")]
+            # Spread over the stay, so that a slow machine does not record a gentler client.
+            lines += [
+                json.dumps([round(STAY_S * (number + at / len(paths)), 2), path]) for at, path in enumerate(paths)
+            ]
+    VISIT.write_text("[\n" + ",\n".join(lines) + "\n]\n")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("what", choices=("turns", "readers", "record"))
-    parser.add_argument("--rate", type=float, default=12_000)
+    parser.add_argument("--rate", type=float, default=24_000)
     parser.add_argument("--seconds", type=float, default=12)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--readers", type=int, default=100)

@@ -104,7 +104,7 @@ async def _keep(folder: Path, listener: socket.socket, log: Path) -> None:
                 stdout=output,
                 stderr=output,
                 pass_fds=(listener.fileno(),),
-                start_new_session=True,
+                process_group=0,  # Ctrl-C is for who started it.
             )
             assert process.stdin is not None
             try:
