@@ -246,18 +246,25 @@ class IndexReader:
             yield [row for row in found.items() if row[1] is not None]
             start = last + b"\0"
 
-    def versions(self, table: int, keys: Collection[bytes]) -> dict[bytes, list[tuple[int, bytes | None]]]:
+    def versions(self, table: int, keys: set[bytes]) -> dict[bytes, list[tuple[int, bytes | None]]]:
         """Key -> all (height, row) that it ever had, oldest first. For many keys whose rows rarely change."""
         found: dict[bytes, list[tuple[int, bytes | None]]] = {}
         ordered = sorted(keys)
         for start in range(0, len(ordered), _PAGE):
-            some = ordered[start : start + _PAGE]
-            marks = ",".join("?" * len(some))
-            sql = f"SELECT key, height, value FROM rows WHERE tbl = ? AND key IN ({marks}) ORDER BY key, height"
-            # sqlite3 binds a bytearray at once, and looks for an adapter for each bytes.
-            for key, height, value in self._rows(sql, int(table), *map(bytearray, some)):
-                found.setdefault(key, []).append((height, value))
+            for key, height, value in self._versions_around(int(table), ordered[start : start + _PAGE]):
+                if key in keys:
+                    found.setdefault(key, []).append((height, value))
         return found
+
+    def _versions_around(self, table: int, keys: list[bytes]) -> list[tuple[Any, ...]]:
+        """Where few other keys lie between these, one scan over them all costs less than a search for each."""
+        select, ends = "SELECT key, height, value FROM rows WHERE tbl = ? AND key", (keys[0], keys[-1])
+        if not self._rows(f"{select} BETWEEN ? AND ? LIMIT 1 OFFSET ?", table, *ends, 2 * len(keys)):
+            return self._rows(f"{select} BETWEEN ? AND ? ORDER BY key, height", table, *ends)
+        # sqlite3 binds a bytearray at once, and looks for an adapter for each bytes.
+        return self._rows(
+            f"{select} IN ({','.join('?' * len(keys))}) ORDER BY key, height", table, *map(bytearray, keys)
+        )
 
     def rows_between(
         self, table: int, first: int, last: int, prefix: bytes = b""

@@ -53,3 +53,7 @@ def test_pages_hold_the_same_rows_however_often_each_was_changed(tmp_path: Path)
             found = [row for page in index.pages(Table.HOLDINGS, height) for row in page]
             assert found == index.rows(Table.HOLDINGS, height, limit=2_000)
         assert len(list(index.rows_between(Table.HOLDINGS, 5, 999))) == sum(len(changes(at)) for at in range(5, 1_000))
+        for keys in ({b"\2\xff", b"\3\1"}, {b"\0\1", b"\3\1"}):  # Close together, and far apart.
+            ever = [(key, at, row) for at in range(1_200) for _, key, row in changes(at)]
+            expected = {key: [version[1:] for version in ever if version[0] == key] for key in keys}
+            assert index.versions(Table.HOLDINGS, keys) == expected
