@@ -9,8 +9,8 @@ under TYPE_CHECKING count as well: a floor that needs a name from above for its 
     aio, sync              (the ledger for programs that do not run Trio)
     load                   (what is thrown at a network, by bench and demo)
     web                    (the market over HTTP, beside a node)
-    reports   iso20022     (reports and audit trails from a node's files; messages and their exceptions queue)
     data                   (the index as tables: export, SQL, audit rules)
+    reports   iso20022     (reports and audit trails from a node's files; messages and their exceptions queue)
     cluster
     server
     api                    (of the network only its sockets, transport/, and the certificates they need)
@@ -69,7 +69,7 @@ MAP: dict[str, frozenset[str]] = {
     "server": frozenset({"core", "primitives", "ledger", "consensus", "node", "network", "storage", "api"}),
     "cluster": frozenset({"core", "primitives", "ledger", "consensus", "node", "network", "storage", "api", "server"}),
     "web": frozenset({"core", "primitives", "contracts", "ledger", "network", "storage", "api", "server", "cluster"}),
-    "data": frozenset({"core", "primitives", "ledger", "network", "storage", "server"}),
+    "data": frozenset({"core", "primitives", "ledger", "network", "storage", "server", "reports"}),
     "load": frozenset({"core", "primitives", "network.transport", "api", "cluster"}),
     "sim": frozenset({"core", "primitives", "ledger", "consensus", "node", "network", "storage"}),
 }

@@ -23,19 +23,17 @@ from p2pledger.data.source import Source
 from p2pledger.data.tables import TABLES
 from p2pledger.ledger import proofs
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.finality import MAX_FINALITY_BYTES, FinalityProof, Turn, check_finality, turn_of
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.tables import Holding, Party, Table
-from p2pledger.ledger.transition import execute_block
 from p2pledger.primitives.blocks import MAX_BLOCK_BYTES, Block, Header
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.parameters import limits_of
 from p2pledger.primitives.votes import Certificate, VoteKind
+from p2pledger.reports.trail.replay import replay
 
 __all__ = ["check_proofs", "proofs_path", "write_proofs"]
 
@@ -72,13 +70,11 @@ def _put(file: IO[bytes], record: Value) -> None:
 
 def _certified_state(source: Source) -> tuple[core.Version, FinalityProof]:
     genesis, finals, last = source.past.genesis, source.past.finals, source.selection.last
-    spec, limits = Chainspec.of(genesis), limits_of(genesis.parameters)
-    wanted = state = genesis_state(genesis)
+    wanted = genesis_state(genesis)
     turns, headers = list[Turn](), list[bytes]()
-    for height in range(1, finals.newest() + 1):
-        block = source.block(height)
-        header, finalisation = block.header, finals.certificate(VoteKind.FINALISE, block.id)
-        if height > last:
+    for block in replay(source.past, finals.newest()):
+        header, finalisation = block.header, finals.certificate(VoteKind.FINALISE, block.header.id)
+        if header.height > last:
             headers.append(header.encode())
             if finalisation:
                 proof = FinalityProof(
@@ -87,11 +83,9 @@ def _certified_state(source: Source) -> tuple[core.Version, FinalityProof]:
                 check_finality(proof.encode())
                 return wanted, proof
         if finalisation and header.epoch == len(turns) + 1:
-            turns.append(turn_of(state, [header], Certificate.decode(finalisation)))
-        batches = [core.scan_batch(finals.batch(digest), genesis.network_id, limits) for digest in block.digests]
-        state = execute_block(state, batches, header=header, spec=spec).version
-        if height == last:
-            wanted = state
+            turns.append(turn_of(block.before, [header], Certificate.decode(finalisation)))
+        if header.height == last:
+            wanted = block.outcome.version
     hint = "Ask again after the next block"
     raise InvalidInput(f"no finalisation above height {last} is stored here", hint=hint, code="no_certificate")
 

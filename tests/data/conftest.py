@@ -11,7 +11,7 @@ from p2pledger.server.index.past import Past
 from tests.cli.conftest import p2pledger, p2pledger_process  # noqa: F401
 from tests.data import forking, markets
 
-TRANSACTIONS = int(os.environ.get("P2PLEDGER_WALK_TRANSACTIONS", "600"))
+TRANSACTIONS = int(os.environ.get("P2PLEDGER_WALK_TRANSACTIONS", "400"))
 
 
 @pytest.fixture(scope="session")

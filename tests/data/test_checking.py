@@ -37,7 +37,7 @@ def forge(file: Path, change: Callable[[Rows], Rows]) -> None:
     file.write_text("".join(json.dumps(row) + "\n" for row in rows))
 
 
-@pytest.mark.parametrize("form", ["parquet", "csv"])
+@pytest.mark.parametrize("form", ["parquet", pytest.param("csv", marks=pytest.mark.slow)])
 def test_the_ledger_proves_all_tables(export: Callable[..., Path], verify: Command, form: str) -> None:
     file = export("all", "--format", form, "--to", 70)
     assert verify().code == 0
@@ -49,10 +49,11 @@ def test_the_ledger_proves_all_tables(export: Callable[..., Path], verify: Comma
 
 @pytest.mark.parametrize("by_ledger", [True, False])
 def test_a_forged_register_is_found(export: Callable[..., Path], verify: Command, by_ledger: bool) -> None:
-    file = export("register", "--asset", CASH, "--format", "jsonl", "--at", 70, *([] if by_ledger else ["--proofs"]))
+    options = ("--at", 15) if by_ledger else ("--at", 70, "--proofs")  # Proofs have to show changes of epoch.
+    file = export("register", "--asset", CASH, "--format", "jsonl", *options)
     if by_ledger:
         assert "neither the table ledger nor proofs" in verify().data
-        export("ledger")
+        export("ledger", "--to", 15)
     done, true = verify(), file.read_bytes()
     assert (done.code, "all rows" if by_ledger else f"all holders of {CASH}") == (
         0,

@@ -16,6 +16,8 @@ from p2pledger.data.rules import load_rules
 from p2pledger.data.source import Selection, Source
 from p2pledger.data.sql import Limits, Session
 from p2pledger.data.tables import TABLES
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import Asset, Holding, Table
 from p2pledger.primitives.names import asset_text
@@ -90,10 +92,16 @@ def test_an_index_that_is_deleted_and_rebuilt_has_the_same_content(walked: Walke
 
 def test_filters_keep_exactly_the_rows_that_are_about_them(past: Past) -> None:
     last = past.index.height - 9
-    for name, sides in (("movements", ("from_party", "to_party")), ("holdings", ("party",))):
+
+    def owners(row: dict[str, Any]) -> list[bytes]:
+        """Not by name: the walk renames parties."""
+        accounts = filter(None, map(row.get, ("account", "from_account", "to_account")))
+        return [holder_of(Books(past.index.at(row["height"])), bytes.fromhex(each)) for each in accounts]
+
+    for name in ("movements", "holdings"):
         expected = [
             row for row in read(past, name)
-            if 9 <= row["height"] <= last and row["asset"] == asset_text(BOND) and "alice" in map(row.get, sides)
+            if 9 <= row["height"] <= last and row["asset"] == asset_text(BOND) and account("alice") in owners(row)
         ]  # fmt: skip
         assert expected
         assert sorted(read(past, name, Selection(9, last, BOND, account("alice"))), key=str) == sorted(
