@@ -67,9 +67,12 @@ class Chain:
         return outcome, taken
 
     def signed(self, operation: Operation, *signers: str) -> bytes:
-        """With signatures of zeros: who signed is what counts here."""
+        return self.signed_all((operation,), *signers)
+
+    def signed_all(self, operations: Sequence[Operation], *signers: str) -> bytes:
+        """One transaction, with signatures of zeros: who signed is what counts here."""
         self._salts += 1
         salt, payer = self._salts.to_bytes(16, "big"), account_named(signers[0])
-        body = Transaction(self._spec.network_id, self._height + 100_000, salt, payer, (operation,)).encode()
+        body = Transaction(self._spec.network_id, self._height + 100_000, salt, payer, tuple(operations)).encode()
         keys = sorted(self._keys[name].public_key for name in signers)
         return b"\x92" + body + encode([(key, bytes(64)) for key in keys])

@@ -111,6 +111,43 @@ def bench_contracts(
     print(table(("contracts of 30 years", "count", "events", "seconds"), rows, right=("count", "events", "seconds")))
 
 
+@app.command("day")
+@command
+def bench_day(
+    trades: Annotated[
+        Path, typer.Option("--trades", metavar="DIR", help="One day of Xetra one-minute bars, *.csv.gz.")
+    ],
+    members: Annotated[
+        list[int] | None,
+        typer.Option("--members", min=2, max=1_000, help="Accounts that trade; may be repeated. Default: 16 and 100."),
+    ] = None,
+    cycle_minutes: Annotated[
+        int, typer.Option("--cycle-minutes", min=15, max=1_440, help="The length of a netting cycle.")
+    ] = 180,
+    limit: Annotated[int | None, typer.Option("--limit", min=1, help="Only the first so many trades.")] = None,
+    seed: Annotated[int, typer.Option("--seed", help="Sellers, buyers and sizes come from this number.")] = 1,
+    as_json: JsonOption = False,
+) -> None:
+    """Settle a real day gross and in cycles: funding, liquidity, credit, margin and processor time, on one core.
+
+    \b
+    Example: p2pledger bench day --trades xetra_20170728 --limit 10000
+    """
+    import sys
+    from dataclasses import asdict
+
+    from p2pledger.bench.day import measure
+    from p2pledger.cli.liquidity import day_text
+
+    counts, most = members or (16, 100), limit or sys.maxsize
+    days = measure(trades, counts, every_minutes=cycle_minutes, limit=most, seed=seed, say=say)
+    if as_json:
+        emit("p2pledger.bench.day/1", {"assignment": "uniform", "seed": seed, "days": [asdict(day) for day in days]})
+        return
+    for day in days:
+        print(day_text(day), flush=True)
+
+
 @app.command("coupon")
 @command
 def bench_coupon(

@@ -44,7 +44,7 @@ def demo(
         Path | None, typer.Option("--directory", "-d", help="Keep the ledger here; a temporary folder if not given.")
     ] = None,
     scenario: Annotated[
-        str, typer.Option("--scenario", metavar="NAME", help="Play a scenario file instead: its name, or its path.")
+        str, typer.Option("--scenario", metavar="NAME", help="Play a scenario instead: its name, or its path.")
     ] = "",
     as_json: JsonOption = False,
     explorer: Annotated[
@@ -53,6 +53,9 @@ def demo(
             "--explorer/--no-explorer", help="Serve the explorer meanwhile; on where installed, off with --json."
         ),
     ] = None,
+    stay: Annotated[
+        bool, typer.Option("--stay", help="After multi_venue_equity, keep its cluster and explorer until Ctrl-C.")
+    ] = False,
 ) -> None:
     """Run the joint bond ledger: trades settle by delivery versus payment, and all books are compared at the end.
 
@@ -62,10 +65,12 @@ def demo(
     Examples: p2pledger demo
               p2pledger demo --kill
               p2pledger demo --scenario joint_bond_ledger
+              p2pledger demo --scenario multi_venue_equity --stay
               p2pledger demo --seconds 20 --rate 500 --json
               p2pledger demo --engine pow --partition
               p2pledger demo --engine dpos --kill
     """
+    from p2pledger.demo import venues
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.web.beside import is_installed, require_installed
 
@@ -73,10 +78,15 @@ def demo(
         require_installed()
     elif explorer is None:
         explorer = is_installed() and not as_json
+    if stay and scenario != venues.NAME:
+        raise InvalidInput(f"--stay goes only with --scenario {venues.NAME}", code="usage")
     if scenario:
         if kill or partition or trades or limit or engine or profile:
             raise InvalidInput("a scenario says itself what runs: only --directory and --json go with it", code="usage")
-        _play(scenario, directory, as_json=as_json, explorer=explorer)
+        if scenario == venues.NAME:
+            _play_venues(validators, seed, directory, as_json=as_json, explorer=explorer, stay=stay)
+        else:
+            _play(scenario, directory, as_json=as_json, explorer=explorer)
         return
 
     import json
@@ -169,6 +179,38 @@ def _play(name: str, directory: Path | None, *, as_json: bool, explorer: bool) -
     if as_json:
         print(json.dumps({**report.values(), "world_before_s": before_s}), flush=True)
     if not report.passed:
+        raise SystemExit(1)
+
+
+def _play_venues(
+    validators: int, seed: int, directory: Path | None, *, as_json: bool, explorer: bool, stay: bool
+) -> None:
+    import sys
+    from dataclasses import asdict
+
+    import trio
+
+    from p2pledger.cli.liquidity import venues_text
+    from p2pledger.cli.output import emit
+    from p2pledger.demo.live import PlainView
+    from p2pledger.demo.venues import NAME
+    from p2pledger.demo.venues.trading import played
+
+    view = PlainView(sys.stderr if as_json else sys.stdout)
+
+    async def play() -> bool:
+        async with played(view, validators=validators, seed=seed, directory=directory, explorer=explorer) as report:
+            view.say(venues_text(report))
+            if as_json:
+                emit("p2pledger.demo.venues/1", {"scenario": NAME, "passed": report.passed, **asdict(report)})
+            if stay:
+                view.say("The cluster runs until Ctrl-C.")
+                await trio.sleep_forever()
+            elif explorer:
+                view.say("With --stay the explorer remains open after the day.")
+            return report.passed
+
+    if not _run(play):
         raise SystemExit(1)
 
 

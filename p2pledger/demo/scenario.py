@@ -66,6 +66,7 @@ from typing import Any, Final, NoReturn
 
 from p2pledger.cluster.consortium import BANK, DEPOSITORIES, MemberPlan, suggestion, validator_names
 from p2pledger.cluster.keyfiles import development_keypair
+from p2pledger.demo import venues
 from p2pledger.primitives.dates import NO_OFFSET, WEEKDAYS, offset_text
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.genesis import ROLES
@@ -251,7 +252,10 @@ def find_scenario(name: str) -> Path:
     for folder in folders:
         if (folder / f"{name}.toml").is_file():
             return folder / f"{name}.toml"
-    known = sorted({path.stem for folder in folders for path in folder.glob("*.toml")})
+    if name == venues.NAME:
+        hint = f"Play it and keep its cluster: p2pledger demo --scenario {name} --stay"
+        raise InvalidInput(f"the scenario {name} has no file", hint=hint, code="unknown_scenario")
+    known = sorted({venues.NAME, *(path.stem for folder in folders for path in folder.glob("*.toml"))})
     raise InvalidInput(f"there is no scenario {name!r}", hint=suggestion(name, known), code="unknown_scenario")
 
 

@@ -27,7 +27,7 @@ from p2pledger.primitives.saved_tables import Table
 from p2pledger.primitives.saved_text import text_of
 from p2pledger.primitives.typed_text import narrow
 
-__all__ = ["Bar", "expand", "read_bars", "tape_source"]
+__all__ = ["Bar", "bars_of", "expand", "read_bars", "tape_source"]
 
 _DECIMALS = 3
 _MOST_DECIMALS = 4
@@ -147,7 +147,7 @@ def tape_source(
 
     InvalidInput for a tape in which nothing was traded.
     """
-    bars, skipped = _bars_of(folder, limit)
+    bars, skipped = bars_of(folder, limit)
     decimals = max((bar.decimals for bar in bars), default=_DECIMALS)
     dice = random.Random(f"p2pledger tape {seed}")
     trades: list[Trade] = []
@@ -179,7 +179,7 @@ def tape_source(
     return TradeSource(world, iter(trades), len(trades), description)
 
 
-def _bars_of(folder: Path, limit: int) -> tuple[list[Bar], int]:
+def bars_of(folder: Path, limit: int) -> tuple[list[Bar], int]:
     """As many bars as have ``limit`` trades, and how many of their trades have no unit."""
     bars: list[Bar] = []
     count = skipped = 0

@@ -60,6 +60,7 @@ class NettingMarket:
     terms: int
     times: tuple[int, ...]
     """Minutes of the local day at which cycles close."""
+    cycles: tuple[CycleLine, ...]
     operator: bytes
     central_counterparty: bytes
     money: bytes
@@ -68,7 +69,6 @@ class NettingMarket:
     haircuts: tuple[str, ...]
     publishers: tuple[bytes, ...]
     greatest_age: int
-    cycles: tuple[CycleLine, ...]
     members: tuple[MemberLine, ...]
 
 

@@ -23,6 +23,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.shown import plain_of
 from p2pledger.web import (
     chain,
+    clearing,
     contracts,
     drafts,
     instructions,
@@ -64,6 +65,7 @@ RESOURCES: Final = (
     *ladder.RESOURCES,
     *statements.RESOURCES,
     *instructions.RESOURCES,
+    *clearing.RESOURCES,
     *contracts.RESOURCES,
     *messages.RESOURCES,
     *reports.RESOURCES,

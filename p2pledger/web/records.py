@@ -26,7 +26,7 @@ from p2pledger.primitives.shown import plain_of
 __all__ = ["Schema", "Telling", "components", "json_of", "schema_of"]
 
 Schema: TypeAlias = dict[str, Any]
-_COUNTS: Final = frozenset({"holders", "height", "count"})
+_COUNTS: Final = frozenset({"holders", "height", "count", "open_count", "greatest_age", "closed_out", "unpriced"})
 """Numbers that are no amounts, in records that have some."""
 _AMOUNTS: Final = frozenset({"amount", "quantity"})
 """Numbers that are amounts where a record names an asset, and not its decimals."""

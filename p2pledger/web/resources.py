@@ -22,7 +22,7 @@ from p2pledger.ledger.market.reading.views import ARGUMENTS, VIEWS
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_types import Account
 from p2pledger.primitives.field_words import defaults_of, meant
-from p2pledger.primitives.forms import OPTIONAL, Field, Form, Switch, Text, form_of, within
+from p2pledger.primitives.forms import OPTIONAL, Blob, Field, Form, Switch, Text, form_of, within
 from p2pledger.web.look import Look
 
 __all__ = ["BYTES", "JSON", "After", "Limit", "Offset", "Resource", "do", "page_of", "read", "views"]
@@ -127,13 +127,13 @@ def views() -> Iterator[Resource]:
 
 def _default(one: Field) -> Any:
     """What a view is asked where somebody leaves an argument out; None where he may not."""
-    if getattr(one, "optional", False):
+    if getattr(one, "optional", False) or (isinstance(one, Blob) and not one.least):
         return b""
     if isinstance(one, Text) and not one.least:
         return ""
     if isinstance(one, Switch):
         return False
-    return {"limit": _LINES, "skip": 0, "amount": 0}.get(one.name)
+    return {"limit": _LINES, "skip": 0, "amount": 0, "cycle": 0}.get(one.name)
 
 
 def _summary(respond: Callable[..., Any]) -> str:

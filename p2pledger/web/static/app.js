@@ -26,6 +26,7 @@ const PAGES = {
   instruments: "instrument",
   contract: "contract",
   contracts: "contract",
+  clearing: "clearing",
   order: "orders",
   orders: "orders",
   block: "blocks",
@@ -33,7 +34,7 @@ const PAGES = {
   network: "network",
   proofs: "proofs",
 };
-const MENU = ["overview", "members", "trades", "instructions", "exceptions", "drafts", "instruments", "contracts", "orders", "reports", "blocks", "network", "proofs"];
+const MENU = ["overview", "members", "trades", "instructions", "exceptions", "clearing", "drafts", "instruments", "contracts", "orders", "reports", "blocks", "network", "proofs"];
 
 const main = h("main", { id: "main" });
 let leave = new AbortController();

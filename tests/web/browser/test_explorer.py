@@ -16,6 +16,7 @@ PAGES = (
     "?member=broker-1",
     "?instructions",
     "?exceptions",
+    "?clearing",
     "?drafts",
     "?trades",
     "?reports",

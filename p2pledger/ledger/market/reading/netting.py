@@ -138,6 +138,7 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
         market.mode.name.lower(),
         market.terms,
         () if is_gross else tuple(sorted({*market.times, require_calendar(books, market.name).settlement_minute})),
+        tuple(_cycle_line(read, books, market, number) for number in numbers),
         operator_of(books, market),
         market.central_counterparty,
         market.money,
@@ -146,7 +147,6 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
         tuple(rate_text(each.haircut) for each in market.eligible),
         market.publishers,
         market.greatest_age,
-        tuple(_cycle_line(read, books, market, number) for number in numbers),
         tuple(members),
     )
 

@@ -1,0 +1,76 @@
+"""The scenario ``multi_venue_equity``, played once: its report, and its day in the explorer."""
+
+import json
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from typer.testing import CliRunner
+
+from p2pledger.cli.app import app
+from p2pledger.demo.venues import plan
+from p2pledger.web.beside import address_in
+from tests.web.browser.conftest import Page, chromium
+from tests.web.conftest import Web
+
+DEMO = ["demo", "--scenario", "multi_venue_equity"]
+
+
+@pytest.fixture(scope="module")
+def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("venues")
+
+
+@pytest.fixture(scope="module")
+def report(directory: Path) -> Iterator[Any]:
+    command = [sys.executable, "-m", "p2pledger", *DEMO, "-n", "1", "-d", directory, "--json", "--explorer", "--stay"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            yield json.loads(process.stdout.readline())
+        finally:
+            process.send_signal(signal.SIGTERM)
+            assert "Traceback" not in process.communicate()[1]
+
+
+def test_waiting_saves_funding_and_costs_credit_and_losses(report: Any) -> None:
+    assert report.get("passed"), report
+    gross, net, one, two = report["ways"].values()
+    assert gross["cash_funding"] > net["cash_funding"] > one["cash_funding"] == two["cash_funding"]
+    assert gross["credit"]["peak"] < net["credit"]["peak"] < one["credit"]["peak"]
+    assert 0 < gross["finality_p50_ms"] < net["finality_p50_ms"] < one["finality_p50_ms"] < two["finality_p50_ms"]
+    assert 0 == gross["closed_out"] < net["closed_out"] < one["closed_out"]
+    late = plan.WAYS[0].trades(1)[-1]
+    for way, failures in zip(report["ways"].values(), report["failures"].values(), strict=True):
+        assert way["settled"] + way["closed_out"] + failures["stopped"] == report["trades"]
+        assert failures["losses"] == max(0, failures["claims"] - plan.COVER)
+        assert failures["penalties_paid"] == round(late.quantity * 46_40 / 10_000)
+
+
+def test_the_explorer_shows_cycles_credit_and_the_default(report: Any, directory: Path) -> None:
+    with chromium() as driver:
+        page = Page(driver, address_in(directory).rstrip("/"))
+        Web(page.address).reach(report["height"])
+        page.resize(1280)
+        page.open("?clearing")
+        assert "NET Cash and securities net 5" in page.text()
+        assert "net-fund-1 net-broker-1 Credit line CNY@ICBC 25,000,000.00 0.00" in page.text()
+        page.picture("clearing")
+        page.go("?clearing=NET")
+        for words in ("Closed 95 94 1", "Nets of cycle 5", "3,800 0 -3,800", "Losses from net-broker-6"):
+            assert words in page.text().replace("\N{MINUS SIGN}", "-")
+        page.picture("clearing-market")
+        assert [entry for entry in page.logged("browser") if entry["level"] == "SEVERE"] == []
+
+
+@pytest.mark.usefixtures("report")
+def test_wrong_uses_say_what_to_do(directory: Path) -> None:
+    for arguments, words in (
+        ([*DEMO, "-d", str(directory)], "holds a ledger already"),
+        (["demo", "--scenario", "multi_venue"], "Did you mean multi_venue_equity"),
+        (["demo", "--stay"], "goes only with"),
+    ):
+        assert words in CliRunner().invoke(app, arguments).stderr
