@@ -74,8 +74,8 @@ def venues(
 ) -> None:
     """Show how long each venue waits for outcomes.
 
-    Median and 99th percentile in seconds of block time, until an instruction settles or first fails: from its entry,
-    and from the time at which it was due.
+    Median and 99th percentile in seconds, until the node knows that an instruction has settled or first failed: from
+    its entry, and from the time at which it was due.
 
     \b
     Example: p2pledger report venues --from 2026-03-02

@@ -1,7 +1,7 @@
 """How long each venue waits until it is told the outcome of an instruction: settled, or failed with a reason.
 
-Times are those of blocks, so every node reports the same. The way from the venue into the first block and from the last
-block back to it is not on the ledger, and is not counted.
+A node tells an outcome when it knows the block final, and a node with an index notes that moment by its own clock.
+Where it has no such note, the time of the block stands in. The way between venue and node is not counted.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
+from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
@@ -23,8 +24,12 @@ from p2pledger.primitives.market.instructions import Origin
 from p2pledger.reports.names import party_text
 from p2pledger.reports.outcomes import Timeline
 from p2pledger.server.index.past import Past
+from p2pledger.server.timings import read_timing
 
 __all__ = ["VenueTimes", "venue_times"]
+
+_LIVE_MS: Final = 60_000
+"""A node that got a block later than this was catching up, and its times say nothing about the venue."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +38,7 @@ class VenueTimes:
 
     Percentiles are by nearest rank, in seconds, over those that settled or failed. ``p50_s``, ``p99_s`` and ``max_s``
     count from entry. Those named ``due`` count from the settlement time, so they leave out the agreed wait.
+    ``measured`` of the outcomes have the node's own time of finality, and the others that of their block.
     """
 
     venue: str
@@ -45,6 +51,7 @@ class VenueTimes:
     max_s: float | None
     due_p50_s: float | None
     due_p99_s: float | None
+    measured: int
 
 
 def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, ...]:
@@ -53,6 +60,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
     since_entry: defaultdict[str, list[int]] = defaultdict(list)
     since_due: defaultdict[str, list[int]] = defaultdict(list)
     named = lru_cache(partial(party_text, read.books))
+    told_at = lru_cache(65_536)(partial(_told_at, past))
 
     @lru_cache(4_096)
     def due_ms_of(calendar: str, day: int, entry: Moment) -> int:
@@ -78,7 +86,8 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
             counts[venue]["cancelled"] += 1
         elif told > after:
             counts[venue]["failed" if timeline.last_failing else "settled"] += 1
-            told_ms = past.index.time_at(told) or 0
+            told_ms, is_measured = told_at(told)
+            counts[venue]["measured"] += is_measured
             due_ms = due_ms_of(row.calendar, row.settle_day, row.entry)
             since_entry[venue].append(told_ms - row.entry.time_ms)
             since_due[venue].append(max(0, told_ms - due_ms))
@@ -86,8 +95,18 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
     for venue, count in sorted(counts.items()):
         entry, due = sorted(since_entry[venue]), sorted(since_due[venue])
         times = _rank(entry, 50), _rank(entry, 99), _rank(entry, 100), _rank(due, 50), _rank(due, 99)
-        lines.append(VenueTimes(venue, count["settled"], count["failed"], count["cancelled"], count["waiting"], *times))
+        values = count["settled"], count["failed"], count["cancelled"], count["waiting"], *times, count["measured"]
+        lines.append(VenueTimes(venue, *values))
     return tuple(lines)
+
+
+def _told_at(past: Past, height: int) -> tuple[int, bool]:
+    """When the outcomes of a block were told, and whether the node measured that."""
+    made_ms = past.index.time_at(height) or 0
+    timing = read_timing(past.index.path.parent.parent, height, past.index.block_at(height) or b"")
+    if timing.final_ms and abs(timing.accepted_ms - made_ms) <= _LIVE_MS:
+        return max(made_ms, timing.final_ms), True
+    return made_ms, False
 
 
 def _rank(ascending_ms: Sequence[int], percent: int) -> float | None:

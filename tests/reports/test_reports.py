@@ -5,6 +5,7 @@ import io
 
 import pytest
 
+from p2pledger.primitives.dates import time_of_text
 from tests.reports.conftest import BOND, CASH, LEI, SHARE, Market
 
 DAY_S = 86_400
@@ -39,7 +40,9 @@ def test_a_venue_is_told_by_the_first_outcome(market: Market) -> None:
     assert market.lines("report", "venues", of=counts) == [("VENUE-A", 1, 1, 0, 0), ("VENUE-B", 1, 2, 0, 1)]
     assert market.lines("report", "venues", "--from", market.day(2), of=counts) == [("VENUE-B", 0, 0, 0, 1)]
     first = market.lines("report", "venues")[0]
-    assert 0 < first["p50_s"] < 60
+    entered, settled = (time_of_text(step["time"]) for step in market.lines("audit", "trail", "=A-1"))
+    assert (settled - entered) / 1_000 <= first["p50_s"] < 60
+    assert first["measured"] == 2
     assert first["p99_s"] == pytest.approx(DAY_S, abs=600)  # It settled only a day after that.
     assert (first["due_p50_s"], first["due_p99_s"]) == (0, pytest.approx(DAY_S / 2, abs=600))
 
