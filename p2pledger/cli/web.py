@@ -40,7 +40,9 @@ def web(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
 ) -> None:
-    """Serve the explorer and the HTTP interface beside a node that keeps an index, until Ctrl-C (docs/http.md).
+    """Serve the explorer and the HTTP interface.
+
+    It runs beside a node that keeps an index, until Ctrl-C (docs/http.md).
 
     \b
     Example: p2pledger web --port 8080
