@@ -218,7 +218,7 @@ def bench_finality(
         typer.Option(
             "--workload",
             metavar="NAME",
-            help="dvp, transfers, hot-account, cross, tape:FOLDER, file:FILE, or a function: FILE.py:NAME.",
+            help="dvp, transfers, hot-account, cross, credit, netting, tape:FOLDER, file:FILE, or FILE.py:FUNCTION.",
         ),
     ] = "dvp",
     validators: Annotated[int, typer.Option("--validators", "-n", min=1, help="Validators, each a process.")] = 4,
