@@ -46,7 +46,7 @@ from p2pledger.ledger.books import Books, Readable, validators_in_force
 from p2pledger.ledger.market.conditions.claims import Claim, topic_key
 from p2pledger.ledger.market.conditions.custody import SUPERVISORS, entitled_to, is_supervisor
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, owner_of
-from p2pledger.ledger.market.conditions.parties import holder_of, party_named, party_of
+from p2pledger.ledger.market.conditions.parties import holder_of, party_named
 from p2pledger.ledger.tables import Register, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.names import account_named
@@ -223,8 +223,8 @@ class Reader:
         return row is not None and any(key == self.key for key, _ in row.policy.keys)
 
     def _called(self, account: bytes) -> str:
-        party = party_of(self._books, account)
-        row = None if party is None else party_named(self._books, party)
+        """Parties are public. Whose another account is, a refusal must not tell."""
+        row = party_named(self._books, account)
         return account.hex()[:16] if row is None else row.name
 
 
