@@ -11,6 +11,8 @@ from typer.main import get_command
 
 from p2pledger.cli.app import app
 from p2pledger.contracts.terms import Terms
+from p2pledger.primitives.market.repos import OpenRepo
+from p2pledger.primitives.names import account_named, object_id
 from p2pledger.sync import Cluster, Ledger
 from tests.cli.commands import Command, Done
 from tests.cluster.test_contracts import loan
@@ -37,6 +39,15 @@ ASKED = {
     "contract list": ("broker-1",),
     "contract status": (),  # with the identifier of the one that is made
     "readers show": (),
+    "credit show": ("broker-1",),
+    "penalties list": ("broker-1",),
+    "penalties rules": ("XNET",),
+    "netting show": ("XNET",),
+    "netting nets": ("XNET",),
+    "netting legs": ("XNET",),
+    "netting losses": ("XNET", "broker-3"),
+    "repo list": ("broker-1",),
+    "repo show": (object_id(OpenRepo.code, account_named("broker-3"), bytes(16)).hex(),),
 }
 
 
@@ -74,12 +85,38 @@ def deal(ledger: Ledger) -> str:
     return line.contract.hex()
 
 
+CLEARING = (
+    (
+        "set-calendar --by CSDC --name XNET --zone UTC --weekend sun --opening-minute 00:00 --cut-off-minute 24:00 "
+        "--settlement-minute 16:00 --late move"
+    ),
+    f"set-netting --by CSDC --market XNET --mode both --money {CASH}",
+    f"set-fail-rules --by CSDC --calendar XNET --money {CASH} --publishers CSDC",
+    f"post-cover --account broker-3 --market XNET --asset {CASH} --amount 5000",
+    f"join-market --account broker-3 --market XNET --money {CASH} --cap 5000",
+    "declare-default --account broker-3 --market XNET",
+    f"set-limit --grantor ICBC --account broker-1 --kind credit --asset {CASH} --limit 50000",
+    f"publish-value --by CSDC --name {BOND} --day 2026-01-05 --value 100.75",
+    (
+        f"agree-repo-terms --by broker-3 --other broker-4 --money {CASH} --eligible {BOND},2% --publishers CSDC "
+        "--greatest-age 10000"
+    ),
+    (
+        f"open-repo --seller broker-3 --buyer broker-4 --kind pledged_repo --asset {BOND} --units 10 --money {CASH} "
+        f"--rate 1.8% --salt {bytes(16).hex()}"
+    ),
+)
+
+
 @pytest.mark.slow
 def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cluster: Cluster) -> None:
     # Reports read files, and messages are XML: their own tests ask them about the past.
     of_nodes = {name for name in with_at(get_command(app)) if not name.startswith(("report ", "message "))}
     assert of_nodes == set(ASKED), "say here how a new command is asked"
     ledger, place = cluster.ledger("broker-1"), ("--directory", cluster.directory)
+    for line in CLEARING:
+        done = p2pledger("market", *line.split(), *place)
+        assert done.code == 0, done.talk
     asked = {**ASKED, "contract status": (deal(ledger),)}
 
     def ask(name: str, *more: object) -> Done:
