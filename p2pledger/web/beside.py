@@ -104,7 +104,7 @@ async def _keep(folder: Path, listener: socket.socket, log: Path) -> None:
                 stdout=output,
                 stderr=output,
                 pass_fds=(listener.fileno(),),
-                process_group=0,  # Ctrl-C is for who started it.
+                start_new_session=True,  # Ctrl-C is for who started it, and it gets a priority of its own.
             )
             assert process.stdin is not None
             try:

@@ -6,6 +6,7 @@ import logging
 import os
 import socket
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -69,6 +70,11 @@ async def serve(
 def give_way() -> None:
     """Where processors are scarce, trades come before this process."""
     os.nice(_NICENESS)
+    # Linux may share processors among sessions first, and each node has its own. Niceness then counts only within a
+    # session (sched(7), autogroup). One that others are in, such as a terminal's, is left as it is.
+    if os.getsid(0) == os.getpid():
+        with suppress(OSError):
+            Path("/proc/self/autogroup").write_text(str(_NICENESS), encoding="ascii")
 
 
 async def _opened(directory: Path, reach: Reach) -> Shelf:
