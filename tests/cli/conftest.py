@@ -53,7 +53,9 @@ def _cluster(directory: Path) -> Iterator[tuple[str, str]]:
 
     options = ("--directory", str(directory))
     runner = CliRunner()
-    up = runner.invoke(app, ["cluster", "up", "--detach", "-n", "2", "--seed", "7", *options], env=environment())
+    up = runner.invoke(
+        app, ["cluster", "up", "--detach", "--no-explorer", "-n", "2", "--seed", "7", *options], env=environment()
+    )
     assert up.exit_code == 0, up.stderr
     try:
         yield options

@@ -22,6 +22,7 @@ async def sell(ledger: Ledger, quantity: int) -> int:
 
 
 async def test_all_nodes_run_here_and_outlive_a_lost_one(tmp_path: Path) -> None:
+    of_others = {*threading.enumerate()}  # Clusters that tests share may still run.
     async with Cluster(seed=7, directory=tmp_path, processes=False) as cluster:
         assert {node.process.pid for node in cluster.ps() if node.process is not None} == {os.getpid()}
         ledger = await cluster.ledger("broker-1")
@@ -36,7 +37,7 @@ async def test_all_nodes_run_here_and_outlive_a_lost_one(tmp_path: Path) -> None
         await sell(other, 3)
         cluster.heal()
         assert (await cluster.node("VENUE-B").stats()).bytes_out > 0
-    assert not [thread.name for thread in threading.enumerate() if thread.name == "nodes"]
+    assert not [thread.name for thread in {*threading.enumerate()} - of_others if thread.name == "nodes"]
 
     # What they have stored nodes with a process each go on with.
     async with Cluster(directory=tmp_path) as cluster:

@@ -126,7 +126,7 @@ async def test_an_index_that_is_killed_or_damaged_is_there_again(tmp_path: Path)
     async with running(config, patience_s=3 * PATIENCE_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
         before = await (await index_of(client)).happened_to(BANK, Position(), wait_ms=20_000)
-        [process] = children()
+        [process] = indexes_of(config.directory)
         os.kill(process, signal.SIGKILL)
         with (config.directory / "index" / "index.db").open("r+b") as file:
             file.seek(4_096)
@@ -139,10 +139,10 @@ async def test_an_index_that_is_killed_or_damaged_is_there_again(tmp_path: Path)
     assert "index_ended" in [line["event"] for line in log_of(config)]
 
 
-def children() -> list[int]:
-    """The processes that this one has started, and that have not ended."""
+def indexes_of(directory: Path) -> list[int]:
+    """The processes that this one has started for a node, and that have not ended."""
     found = [int(pid) for path in Path("/proc/self/task").glob("*/children") for pid in path.read_text().split()]
-    return [pid for pid in found if "server.index" in Path(f"/proc/{pid}/cmdline").read_text()]
+    return [pid for pid in found if f"server.index\0{directory}" in Path(f"/proc/{pid}/cmdline").read_text()]
 
 
 async def test_a_node_without_one_says_what_to_do(tmp_path: Path) -> None:

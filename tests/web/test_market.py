@@ -117,7 +117,8 @@ def test_reports(explorer: Web) -> None:
 
 
 def test_a_slow_link_shows_as_a_delay(market: Cluster, explorer: Web) -> None:
-    market.delay("CCDC", "VENUE-A", 120)
+    for other in ("CCDC", "CSDC", "VENUE-B"):  # Else its blocks could come sooner by a detour.
+        market.delay(other, "VENUE-A", 120)
     try:
         heights = [
             market.ledger("broker-7").transfer("broker-7", "broker-8", CASH, "1").check().height for _ in range(8)
@@ -127,5 +128,5 @@ def test_a_slow_link_shows_as_a_delay(market: Cluster, explorer: Web) -> None:
     explorer.reach(heights[-1])
     found = explorer.get(f"validators/activity?at={heights[-1]}&limit={heights[-1] - heights[0]}")
     nodes = {line["name"]: line for line in found["lines"]}
-    assert nodes["VENUE-A"]["delay"]["median_s"] >= 0.1 > nodes["CCDC"]["delay"]["median_s"]
+    assert nodes["VENUE-A"]["delay"]["median_s"] > max(0.1, nodes["CCDC"]["delay"]["median_s"])
     assert sum(line["signed"] for line in nodes.values()) >= 3 * found["finalisations"] > 0

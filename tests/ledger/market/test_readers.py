@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.market.conditions.parties import Owner
 from p2pledger.ledger.market.dealings.instructions import InstructionRow
 from p2pledger.ledger.market.reading import views
 from p2pledger.ledger.market.reading.readers import (
@@ -256,6 +255,7 @@ def test_pages_end_in_time_and_name_no_trade_of_others(closed: World) -> None:
 
 
 def test_a_refusal_does_not_tell_whose_an_account_is(closed: World) -> None:
-    owned = next(row_key for row_key, row in closed.books.rows(Owner) if row.owner == ALICE != row_key)
+    owned = closed.open("alice", "own")
+    closed.do(RegisterAccount(owned, ALICE, CSDC, Tier.INVESTOR, AccountKind.OWN), "alice", "own", "csdc")
     with pytest.raises(NotEntitled, match=f"may not read the positions of {owned.hex()[:16]}"):
         reader(closed, "dave", "dave").require("the positions of", [owned])

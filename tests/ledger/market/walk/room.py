@@ -278,9 +278,9 @@ class Room:
 
     def drawn(self, kind: type[Operation]) -> list[Operation]:
         """One operation of this kind; sometimes with others of the same transaction. Where the rules of the stage do
-        not have it, a calendar is set instead."""
+        not have it, one that they have is drawn instead."""
         if kind.rules_version > self.stage.rules_version:
-            kind = SetCalendar
+            kind = self.pick([each for each in KINDS if each.rules_version <= self.stage.rules_version])
         if kind in NETTING_OPERATIONS:
             return netting.drawn(self, kind)
         if kind in REPO_OPERATIONS:
