@@ -11,7 +11,7 @@ from p2pledger.api.client import CannotConnect, TimedOut
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
 
-CANNOT_WRITE = r"chain\.db cannot be read or written"
+CANNOT_WRITE = r"(chain|votes)\.db cannot be read or written"
 GIFT = ("broker-1", "broker-2", "CND100000017@CSDC", 1)
 
 
