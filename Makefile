@@ -102,6 +102,7 @@ sanitize: $(TOOLS_STAMP)
 	@$(call SANITIZED,sanitize,address$(comma)undefined)
 	cd build/sanitize/tree && export ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m pytest tests/core tests/ledger/market/test_bulk_*.py -q \
+	    tests/ledger/market/test_credit.py tests/ledger/market/netting/test_{cycles,on_credit}.py \
 	    -p no:cacheprovider $(PARALLEL) && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m tests.core.fuzz --seconds $(FUZZ_SECONDS)
 
