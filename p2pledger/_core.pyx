@@ -124,6 +124,8 @@ cdef extern from "p2l.h" nogil:
     void p2l_columns_init(p2l_columns *columns, const uint8_t *data, size_t size)
     void p2l_columns_free(p2l_columns *columns)
     int p2l_batch_scan(p2l_columns *columns, const uint8_t *network, const p2l_limits *limits)
+    enum: P2L_COSTS
+    uint64_t p2l_columns_work(const p2l_columns *columns, size_t index, const uint8_t *costs)
     void p2l_columns_root(const p2l_columns *columns, uint8_t *root)
     int p2l_columns_verify(const p2l_columns **all, size_t number, uint8_t *flags)
     int p2l_transactions_scan(p2l_columns *columns, const size_t *sizes, size_t count, const uint8_t *network,
@@ -623,6 +625,12 @@ cdef class Columns:
     def rules_version_of(self, i):
         """The first rules version that knows all operations of transaction i."""
         return self.row(i).rules_version
+
+    def work(self, costs):
+        """The work of each transaction, by a table of costs."""
+        cdef bytes table = as_width(costs, P2L_COSTS, "costs")
+        cdef size_t i
+        return [p2l_columns_work(&self.native, i, pointer(table)) for i in range(self.native.count)]
 
     def transactions_root(self):
         """The RFC 9162 root over the bytes of the signed transactions: 32 bytes."""

@@ -1,5 +1,6 @@
 """The canonical scan: batches and single transactions into columns (sections 4 and 5; native/scan.c)."""
 
+import struct
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -159,6 +160,23 @@ class Columns:
     def rules_version_of(self, i: int) -> int:
         """The first rules version that knows all operations of transaction i."""
         return self._rows[as_index(i, self.count, "i")].rules_version
+
+    def work(self, costs: bytes) -> list[int]:
+        """The work of each transaction, by a table of costs.
+
+        costs: for each of 256 codes two big-endian numbers of 4 bytes, the cost of an operation and of each of its
+        bytes. Code 0 stands for the signed transaction itself.
+        """
+        table = list(struct.iter_unpack(">II", as_width(costs, 256 * 8, "costs")))
+        works = []
+        for row in self._rows:
+            reader, sizes = Reader(self.data, row.operations_at, row.end), [(0, row.end - row.start)]
+            for _ in range(row.operation_count):
+                start = reader.position
+                code, _ = _read_operation(reader)
+                sizes.append((code, reader.position - start))
+            works.append(sum(table[code][0] + table[code][1] * size for code, size in sizes))
+        return works
 
     def transactions_root(self) -> bytes:
         """The RFC 9162 root over the bytes of the signed transactions: 32 bytes."""

@@ -23,10 +23,11 @@ class Chainspec:
     parameters: Parameters
     network_id: bytes
     faults: Faults = NO_FAULTS
+    profile: str = "consortium"
 
     @classmethod
     def of(cls, genesis: Genesis, faults: Faults = NO_FAULTS) -> Chainspec:
-        return cls(genesis.engine, genesis.time_ms, genesis.parameters, genesis.network_id, faults)
+        return cls(genesis.engine, genesis.time_ms, genesis.parameters, genesis.network_id, faults, genesis.profile)
 
     def epoch_of(self, height: int) -> int:
         """The epoch of simplex in which a height lies: epoch e holds the heights e L + 1 .. (e + 1) L."""

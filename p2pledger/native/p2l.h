@@ -120,6 +120,10 @@ void p2l_columns_free(struct p2l_columns *columns);
 int p2l_batch_scan(struct p2l_columns *columns, const uint8_t network[8], const struct p2l_limits *limits);
 /* The RFC 9162 root over the signed transactions. */
 void p2l_columns_root(const struct p2l_columns *columns, uint8_t root[32]);
+/* The work of one transaction. costs: for each code two big-endian numbers of 4 bytes, the cost of an operation and of each
+ * of its bytes; code 0 stands for the signed transaction itself. */
+enum { P2L_COSTS = 256 * 8 };
+uint64_t p2l_columns_work(const struct p2l_columns *columns, size_t index, const uint8_t costs[P2L_COSTS]);
 /* Verifies all signatures of scanned columns together (verify.c). flags, for one columns after the other: one for the
  * maker's signature, if there is one, then one for each signature, then one for each transaction, which is 1 if those of
  * all its signatures are. */

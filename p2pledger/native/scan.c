@@ -478,3 +478,25 @@ int p2l_transactions_scan(struct p2l_columns *columns, const size_t *sizes, size
     rows_finish(columns);
     return P2L_OK;
 }
+
+static uint64_t cost_of(const uint8_t *costs, uint64_t code, size_t size)
+{
+    return p2l_load32(costs + 8 * code) + (uint64_t)p2l_load32(costs + 8 * code + 4) * size;
+}
+
+uint64_t p2l_columns_work(const struct p2l_columns *columns, size_t index, const uint8_t costs[P2L_COSTS])
+{
+    struct p2l_row row = columns->rows[index];
+    struct p2l_reader reader = {columns->data, row.operations_at, row.body_end, 0, 0};
+    uint64_t work = cost_of(costs, 0, row.end - row.start), count, code;
+    uint32_t unused = 0;
+    for (uint32_t i = 0; i < row.operation_count; i++) {
+        struct p2l_reader head = reader;
+        size_t start = reader.position;
+        /* The scan has read all of this before, and knows no code above 255. */
+        if (!p2l_read_array(&head, &count) || !p2l_read_uint(&head, &code) || !read_operation(&reader, &row, &unused))
+            break;
+        work += cost_of(costs, code, reader.position - start);
+    }
+    return work;
+}

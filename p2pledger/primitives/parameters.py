@@ -1,4 +1,4 @@
-"""The constants of a network, fixed by its genesis and changed (later) only by vote.
+"""The parameters of a network. The genesis sets them, and a vote may change some (``ledger/parameters_in_force.py``).
 
 Each has an identifier in table PARAMETERS. The limits nest: a transaction fits a batch, a batch fits a block.
 """
@@ -12,12 +12,12 @@ from typing import Final
 from p2pledger import core
 from p2pledger.primitives.errors import BadConfiguration
 
-__all__ = ["BATCH_OVERHEAD_BYTES", "MAY_BE_ZERO", "Parameters", "limits_of"]
+__all__ = ["BATCH_OVERHEAD_BYTES", "MAY_BE_ZERO", "MOST_BLOCK_BATCHES", "Parameters", "limits_of"]
 
 BATCH_OVERHEAD_BYTES: Final = 160
 """What a signed batch holds at most beside its transactions."""
 MAY_BE_ZERO: Final = frozenset({"least_fee", "block_reward", "halving_blocks"})
-_MOST_BLOCK_BATCHES: Final = 1_900
+MOST_BLOCK_BATCHES: Final = 1_900
 """A block of more digests cannot be decoded (``primitives/blocks.py``)."""
 
 _MOST_EPOCH_SLOTS: Final = 16_384
@@ -104,10 +104,8 @@ class Parameters:
                 "the limits do not nest",
                 why=f"max_transaction_bytes + {BATCH_OVERHEAD_BYTES} <= max_batch_bytes <= block_bytes must hold",
             )
-        if self.max_block_batches > _MOST_BLOCK_BATCHES:
-            raise BadConfiguration(
-                f"max_block_batches exceeds {_MOST_BLOCK_BATCHES}", why="a block must fit its 64 KiB"
-            )
+        if self.max_block_batches > MOST_BLOCK_BATCHES:
+            raise BadConfiguration(f"max_block_batches exceeds {MOST_BLOCK_BATCHES}", why="a block must fit its 64 KiB")
         if self.max_batch_bytes > 1_000_000:
             raise BadConfiguration("max_batch_bytes exceeds 1,000,000", why="a batch must fit one frame of 1 MiB")
         if self.max_signatures > self.max_batch_signatures:

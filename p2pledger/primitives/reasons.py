@@ -145,6 +145,8 @@ class Reason(IntEnum):
     UNKNOWN_LIMIT = 221, "There is no such limit or committed position, or it has ended."
     BAD_PART = 230, "The trade cannot be settled in part, or allocated, in this way."
     BAD_FAIL_RULES = 231, "The market's rules for late trades are missing or do not fit."
+    BAD_PARAMETER = 248, "The parameter is unknown or fixed, or its value could halt the chain or lock everybody out."
+    BLOCK_FULL = 249, "The block had no work left for the transaction. The same bytes may be handed in again."
 
     @property
     def is_of_receipts(self) -> bool:

@@ -14,6 +14,7 @@ from p2pledger.primitives.transactions import OPERATIONS
 
 BEYOND = {
     Reason.RESTRICTED: "no rule refuses so any more: what flags forbid, guards refuse by reasons of their own",
+    Reason.BLOCK_FULL: "work is not counted on the stages",
 }
 """Reasons of receipts that no walk can meet, and why."""
 

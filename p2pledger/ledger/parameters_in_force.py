@@ -1,0 +1,220 @@
+"""The parameters in the state, and which changes of them are safe.
+
+Table PARAMETERS after block H governs block H + 1. It begins as a copy of the genesis. The rows of ``CapacityTerms``
+are absent until they are voted, so the genesis keeps its format.
+
+The limits of a transaction and of a batch never change. A batch is checked before anybody knows which block will order
+it, by nodes at different heights, and whoever sends a bad one is blamed: all must judge it alike, for ever. Nor do the
+parameters change by which heights, slots and proofs are read.
+
+A change is judged only by the conditions that it touches: a genesis may be bolder than a vote.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import asdict, dataclass, fields, replace
+from functools import lru_cache
+from types import MappingProxyType
+from typing import Final
+
+from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
+from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.tables import ParameterRow, Table, parameter_key
+from p2pledger.primitives.names import account_named
+from p2pledger.primitives.parameters import MOST_BLOCK_BATCHES, Parameters
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.work import DUE_WORK, LEAST_BLOCK_WORK
+
+__all__ = [
+    "CHANGEABLE",
+    "KEYS",
+    "CapacityTerms",
+    "capacity_terms",
+    "change_parameters",
+    "parameters_in_force",
+    "settings",
+    "spec_in_force",
+]
+
+
+@dataclass(frozen=True, slots=True)
+class CapacityTerms:
+    """The parameters that no genesis has. The order of the fields is that of their identifiers, from 257."""
+
+    block_work: int = 0
+    """The work that the transactions of one block may cost (``primitives/work.py``); 0 = work is not counted."""
+    elastic: int = 0
+    """1 = ``block_bytes`` follows what validators attest."""
+    elastic_min_bytes: int = 0
+    elastic_max_bytes: int = 0
+    elastic_step_bytes: int = 0
+    """What one raise adds."""
+    elastic_lower_percent: int = 75
+    """What one lowering leaves."""
+    latency_objective_ms: int = 0
+    latency_band_ms: int = 0
+    """The dead band, on either side of the objective."""
+
+
+KEYS: Final[Mapping[str, bytes]] = MappingProxyType(
+    {
+        item.name: parameter_key(number)
+        for kind, first in ((Parameters, 1), (CapacityTerms, 257))
+        for number, item in enumerate(fields(kind), first)
+    }
+)
+"""Name of a parameter -> its key in table PARAMETERS."""
+
+_MOST_BLOCK_BYTES: Final = 64 * 1_048_576
+_BYTES_PER_MS: Final = 49_152
+"""Bytes of plain trades that the core executes in a millisecond, over a million accounts."""
+_OPERATIONS_AFFORDED: Final = 100
+"""For so many operations voters must be able to pay a higher fee: they may want to take it back."""
+_LARGEST: Final = 2**40
+_RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
+    {
+        "block_bytes": (1, _MOST_BLOCK_BYTES),
+        "max_block_batches": (16, MOST_BLOCK_BATCHES),
+        "lane_bytes": (1, 4 * _MOST_BLOCK_BYTES),
+        "view_timeout_ms": (200, 60_000),
+        "view_timeout_cap_ms": (3_000, 600_000),
+        "batch_delay_ms": (1, 1_000),
+        "block_interval_ms": (1, 1_000),
+        "least_fee": (0, _LARGEST),
+        "due_per_block": (1, _LARGEST),
+        "block_work": (0, _LARGEST),
+        "elastic": (0, 1),
+        "elastic_min_bytes": (1, _MOST_BLOCK_BYTES),
+        "elastic_max_bytes": (1, _MOST_BLOCK_BYTES),
+        "elastic_step_bytes": (1, _MOST_BLOCK_BYTES),
+        "elastic_lower_percent": (25, 99),
+        "latency_objective_ms": (2, 600_000),
+        "latency_band_ms": (1, 600_000),
+    }
+)
+CHANGEABLE: Final = tuple(_RANGES)
+"""The names of the parameters that a vote may change."""
+_OF_BATCHES: Final = ("max_operations", "max_signatures", "max_transaction_bytes", "max_batch_bytes",
+                      "max_batch_signatures")  # fmt: skip
+_OF_SIMPLEX: Final = ("view_timeout_ms", "view_timeout_cap_ms", "block_interval_ms")
+
+
+def parameters_in_force(state: Readable) -> Parameters:
+    """The parameters that govern the block above this state."""
+    return _decoded(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))[0]
+
+
+def capacity_terms(state: Readable) -> CapacityTerms:
+    """The terms that govern the block above this state."""
+    return _decoded(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))[1]
+
+
+def spec_in_force(spec: Chainspec, state: Readable) -> Chainspec:
+    """The chainspec of a genesis, with the parameters that govern the block above this state."""
+    return replace(spec, parameters=parameters_in_force(state))
+
+
+def settings(books: Books) -> dict[str, int]:
+    """Every parameter by name, with what these books have changed."""
+    parameters, terms = _decoded(tuple((key, row.encode()) for key, row in books.rows(ParameterRow)))
+    return asdict(parameters) | asdict(terms)
+
+
+@lru_cache(maxsize=16)
+def _decoded(rows: tuple[tuple[bytes, bytes], ...]) -> tuple[Parameters, CapacityTerms]:
+    stored = dict(rows)
+    return _split({name: ParameterRow.decode(stored[key]).value for name, key in KEYS.items() if key in stored})
+
+
+def _split(values: Mapping[str, int]) -> tuple[Parameters, CapacityTerms]:
+    voted = {item.name: values[item.name] for item in fields(CapacityTerms) if item.name in values}
+    return Parameters(*[values[item.name] for item in fields(Parameters)]), CapacityTerms(**voted)
+
+
+def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, int]) -> None:
+    """Writes new values, which govern the next block. They are judged together, and all are written or none.
+
+    Refused ``bad_parameter`` for what is unknown or fixed, and for what could halt the chain or lock everybody out.
+    """
+    for name, value in sorted(changes.items()):
+        if why := _objection(name, value, place.spec.engine):
+            raise Refused(Reason.BAD_PARAMETER, why)
+    before = settings(books)
+    parameters, terms = _split({**before, **changes})
+    for names, holds, why in _conditions(parameters, terms, place.spec):
+        if not holds and not changes.keys().isdisjoint(names):
+            raise Refused(Reason.BAD_PARAMETER, why)
+    if parameters.least_fee > before["least_fee"] and not _voters_can_pay(books, place, parameters.least_fee):
+        raise Refused(Reason.BAD_PARAMETER, f"least_fee: too few voters could pay it {_OPERATIONS_AFFORDED} times")
+    for name, value in changes.items():
+        books.put(ParameterRow, KEYS[name], ParameterRow(value))
+
+
+def _objection(name: str, value: int, engine: str) -> str:
+    """What is wrong with one change by itself; empty if nothing is."""
+    if name not in KEYS:
+        return f"no parameter is called {name}"
+    if name in _OF_BATCHES:
+        return f"{name} is fixed: batches are judged by it"
+    if name not in _RANGES:
+        return f"{name} is fixed by the genesis"
+    if name in _OF_SIMPLEX and engine != "simplex":
+        return f"{name} means nothing under {engine}"
+    least, most = _RANGES[name]
+    if value < least:
+        return f"{name} must be at least {least}"
+    return f"{name} must be at most {most}" if value > most else ""
+
+
+def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Iterator[tuple[tuple[str, ...], bool, str]]:
+    """What must hold between parameters: whose change could break it, whether it holds, and what to say if not."""
+    batch, view_ms = new.max_batch_bytes, new.view_timeout_ms
+    if spec.engine != "simplex":
+        view_ms = new.slot_ms * (SLOTS_PER_BLOCK if spec.engine == "pos" else 1)
+    most_bytes, most_due = view_ms * _BYTES_PER_MS, view_ms * 1_000 // DUE_WORK
+    most_work = max(0, view_ms * 1_000 - new.due_per_block * DUE_WORK)
+    yield ("block_bytes",), new.block_bytes >= batch, f"block_bytes is below one batch of {batch}"
+    yield ("lane_bytes",), new.lane_bytes >= 2 * batch, f"lane_bytes is below two batches of {batch}"
+    yield ("least_fee",), new.least_fee > 0 or spec.profile != "public", "least_fee: a public network needs a fee"
+    yield _OF_SIMPLEX[:2], new.view_timeout_cap_ms >= view_ms, "view_timeout_cap_ms is below view_timeout_ms"
+    yield (
+        ("block_interval_ms", "view_timeout_ms"),
+        4 * new.block_interval_ms <= view_ms,
+        "block_interval_ms is above a quarter of view_timeout_ms",
+    )
+    for name, value, most, others in (
+        ("block_bytes", new.block_bytes, most_bytes, ()),
+        ("elastic_max_bytes", terms.elastic_max_bytes, most_bytes, ()),
+        ("due_per_block", new.due_per_block, most_due, ()),
+        ("block_work", terms.block_work, most_work, ("due_per_block",)),
+    ):
+        yield (name, "view_timeout_ms", *others), value <= most, f"{name} above {most} could outlast a view"
+    yield (
+        ("block_work",),
+        not 0 < terms.block_work < LEAST_BLOCK_WORK,
+        f"block_work below {LEAST_BLOCK_WORK} would shut out an operation",
+    )
+    if terms.elastic:
+        for name, value in asdict(terms).items():
+            yield CHANGEABLE, value > 0, f"elastic capacity needs {name}"
+        yield CHANGEABLE, terms.elastic_min_bytes >= batch, f"elastic_min_bytes is below one batch of {batch}"
+        yield (
+            CHANGEABLE,
+            terms.elastic_min_bytes <= new.block_bytes <= terms.elastic_max_bytes,
+            f"block_bytes of {new.block_bytes} is outside the elastic bounds",
+        )
+        yield (
+            CHANGEABLE,
+            terms.latency_band_ms < terms.latency_objective_ms,
+            "latency_band_ms must be below latency_objective_ms",
+        )
+
+
+def _voters_can_pay(books: Books, place: BlockContext, fee: int) -> bool:
+    """Whether the members behind a quorum of the seats have the native money."""
+    validators = books.validators_in_force(place.spec.epoch_of(place.height))
+    able = [seat for seat in validators.members if books.native(account_named(seat.name)) >= _OPERATIONS_AFFORDED * fee]
+    return sum(seat.weight for seat in able) >= validators.quorum
