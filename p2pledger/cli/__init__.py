@@ -14,10 +14,15 @@ __all__ = ["main"]
 def main() -> None:
     """Runs the command line with the arguments of the process, and exits."""
     try:
+        import atexit
+        import gc
         import os
         import signal
         import sys
 
+        # Most objects of a command are imported ones, which stay. Look for garbage less often, and not at the exit.
+        gc.set_threshold(20_000)
+        atexit.register(gc.freeze)
         # While modules are loaded, an interruption could come up anywhere, and as anything: leave at once.
         is_heard = signal.getsignal(signal.SIGINT) is signal.default_int_handler
         if is_heard:
@@ -27,10 +32,11 @@ def main() -> None:
         sys.stderr = sys.stderr or os.fdopen(os.open(os.devnull, os.O_WRONLY), "w")
         from p2pledger.cli.app import app
         from p2pledger.cli.output import show_all_letters
+        from p2pledger.cli.usage import narrowed
 
         show_all_letters(sys.stdout)
         if is_heard:
             signal.signal(signal.SIGINT, signal.default_int_handler)
-        app()
+        narrowed(app, sys.argv[1:])()
     except KeyboardInterrupt:  # before a command was there to say it
         sys.exit(130)

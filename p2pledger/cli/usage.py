@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 import sys
+from collections.abc import Sequence
+from copy import copy
 from enum import StrEnum
 from typing import Any, Final
 
@@ -12,7 +14,7 @@ from typer.core import TyperCommand, TyperGroup
 
 from p2pledger.cli.output import ExitCode, emit_error
 
-__all__ = ["AmountCommand", "Commands", "Heading", "native_money"]
+__all__ = ["AmountCommand", "Commands", "Heading", "narrowed", "native_money"]
 
 _UsageError: Final[type[Exception]] = typer.BadParameter.__mro__[1]
 """Typer brings it from where its Click is, which is not the same place in all its versions."""
@@ -62,6 +64,21 @@ class Commands(TyperGroup):
             ]
             with formatter.section(heading):
                 formatter.write_dl(rows)
+
+
+def narrowed(app: typer.Typer, arguments: Sequence[str]) -> typer.Typer:
+    """The app with only the command or group that the arguments begin with; the whole app if they name none.
+
+    Typer builds every command of an app before it runs one, which takes longer than most commands do.
+    """
+    part, first = copy(app), arguments[:1]
+    part.registered_groups = [group for group in app.registered_groups if group.name in first]
+    part.registered_commands = [
+        one
+        for one in app.registered_commands
+        if one.callback and (one.name or one.callback.__name__.replace("_", "-")) in first
+    ]
+    return part if part.registered_groups or part.registered_commands else app
 
 
 def native_money(text: str) -> int:

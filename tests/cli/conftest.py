@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from p2pledger.cli.usage import narrowed
 from tests.cli.commands import Command, Done, environment
 
 
@@ -19,7 +20,8 @@ def p2pledger() -> Command:
 
     def run(*arguments: object, **more: str) -> Done:
         unset = {"P2PLEDGER_DIRECTORY": None, "P2PLEDGER_DEBUG": None}
-        result = CliRunner().invoke(app, [str(item) for item in arguments], env={**unset, "NO_COLOR": "1", **more})
+        words = [str(item) for item in arguments]
+        result = CliRunner().invoke(narrowed(app, words), words, env={**unset, "NO_COLOR": "1", **more})
         if result.exception is not None and not isinstance(result.exception, SystemExit):
             raise result.exception
         return Done(result.exit_code, result.stdout, result.stderr)
