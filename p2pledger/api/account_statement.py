@@ -18,7 +18,6 @@ import sqlite3
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing
-from dataclasses import dataclass
 from decimal import Decimal
 from typing import Final
 
@@ -27,6 +26,7 @@ from p2pledger.api.events import Changed, Events, Moved
 from p2pledger.api.index import earlier, index_of
 from p2pledger.api.ledger import Ledger, all_decimals
 from p2pledger.primitives.dates import day_text
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.history import Moment
 from p2pledger.primitives.names import asset_id, asset_text

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import UTC, datetime
 from decimal import Decimal
 from functools import cache
@@ -26,6 +26,7 @@ from p2pledger.api.index import Index, index_of
 from p2pledger.api.questions import Questions
 from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_texts import Names, field_value
 from p2pledger.primitives.fields import Account, AssetName

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.messages import Progress, ProgressStatus, Settled
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of

@@ -21,10 +21,11 @@ import json
 import os
 import signal
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.saved_text import json_of
 from p2pledger.storage.files import write_durably

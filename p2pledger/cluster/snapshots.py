@@ -24,13 +24,13 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 from typing import Final, TypeVar
 
 from p2pledger.cluster.consortium import node_directory, suggestion
 from p2pledger.cluster.faults import Faults
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.saved_text import json_of
 from p2pledger.server.config import CONFIG_FILE, GENESIS_FILE, KEY_FILE, LOG_FILE, NETWORK_FILE

@@ -25,10 +25,10 @@ The node's side of the bargain:
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.evidence import EvidenceKind
 from p2pledger.primitives.records import Record
 from p2pledger.primitives.votes import Certificate, Vote

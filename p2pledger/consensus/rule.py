@@ -7,12 +7,12 @@ trees. Each rule stands in a file of its own with its theory on top: ``pow.py``,
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.standing import Standing
 from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.validators import quorum_of
 

@@ -7,8 +7,8 @@ it is asked (``ask``). They are frozen; their functions are pure readers of that
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.validators import Validators
 
 __all__ = ["Ask", "DposStanding", "PoaStanding", "PosStanding", "PowStanding", "Stake", "Standing"]

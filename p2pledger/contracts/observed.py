@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final
 
 from p2pledger.contracts.moments import moment_text
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["NOTHING", "Observed", "Unplanned"]

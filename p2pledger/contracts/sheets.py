@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from typing import Any, Final
 
 from p2pledger.contracts.decimals import number_text
@@ -12,6 +11,7 @@ from p2pledger.contracts.moments import DAY, Cycle, moment_text
 from p2pledger.contracts.running import Event
 from p2pledger.contracts.terms import KINDS, Reference, Terms
 from p2pledger.contracts.words import CHOICES, ROLES, TERMS, Said
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["Difference", "Line", "Payments", "amount_text", "differences", "payments", "sheet_of"]
 

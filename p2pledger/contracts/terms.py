@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from difflib import get_close_matches
 from functools import cache
 from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin, get_type_hints
@@ -21,6 +21,7 @@ from p2pledger.contracts.day_counts import CONVENTIONS
 from p2pledger.contracts.decimals import ONE, number_of, number_text
 from p2pledger.contracts.moments import Cycle, cycle_of, moment_of, moment_text
 from p2pledger.primitives.codec import decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import CONTRACT_TAG, tagged_hash
 from p2pledger.primitives.typed_text import narrow

@@ -30,7 +30,6 @@ whom he trusts.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from p2pledger import core
@@ -38,6 +37,7 @@ from p2pledger.ledger import proofs
 from p2pledger.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.primitives.blocks import Header
 from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.validators import Validators

@@ -25,7 +25,6 @@ account nor its owner is under an order: an order stands in a flag of the very r
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.ledger import proofs
@@ -34,6 +33,7 @@ from p2pledger.ledger.market.conditions.instruments import InstrumentRow
 from p2pledger.ledger.market.conditions.parties import Owner
 from p2pledger.ledger.tables import Account, AccountFlag, Asset, AssetFlag, Holding, Table, holding_key
 from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import asset_text
 

@@ -7,7 +7,6 @@ there is ``after`` and ``limit``: ask again with the last key of the answer for 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.ledger.books import Books, Readable
@@ -40,6 +39,7 @@ from p2pledger.ledger.tables import (
     replay_key,
     validators_key,
 )
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.validators import Validators
 

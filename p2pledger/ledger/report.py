@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Container, Iterator, Sequence
-from dataclasses import dataclass
 from operator import itemgetter
 from struct import Struct
 from typing import Final
@@ -21,6 +20,7 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, MovedInBulk, Movement, moved_in_bulk
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.transactions import Lock, Release

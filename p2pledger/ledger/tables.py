@@ -8,12 +8,13 @@ state, and an ``assert`` stops the node before it goes on from there.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, Self
 
 from p2pledger.primitives.codec import U64_MAX, Value, decode_own, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.forms import Formed, function_of, restorer_of
 from p2pledger.primitives.names import AssetKind
@@ -251,6 +252,10 @@ class TableRow(Formed):
 
     __slots__ = ()
     table: ClassVar[Table]
+
+    @classmethod
+    def _made_names(cls) -> tuple[str, ...]:
+        return ("encode", "decode")
 
     @classmethod
     def methods(cls) -> Mapping[str, Any]:

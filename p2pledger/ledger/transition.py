@@ -29,7 +29,7 @@ as it was.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from types import MappingProxyType
 from typing import Final
 
@@ -46,6 +46,7 @@ from p2pledger.ledger.rules_in_force import require_known
 from p2pledger.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.primitives.blocks import Header
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy

@@ -10,10 +10,10 @@ into one durable group.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
 from p2pledger.node.effects import Compute, Effect, Halt, Log, Mark, Persist, Stage
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.rules import ActivateRules
 
 __all__ = [

@@ -24,13 +24,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final
 
 from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
 from p2pledger.network.frames import HANDSHAKE_LIMIT_BYTES
 from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.hashing import HELLO_TAG
 from p2pledger.primitives.keys import Keypair, verify

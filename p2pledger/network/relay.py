@@ -26,11 +26,12 @@ answered. What is refused for want of room is counted. Pure: ``now_ms`` comes in
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from hashlib import sha256
 from typing import Final
 
 from p2pledger.network.allowance import Allowance
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.messages import (
     MAX_PAYLOAD_BYTES,

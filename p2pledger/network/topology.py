@@ -26,12 +26,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, field, replace
 from itertools import combinations_with_replacement
 from typing import Any, Final
 
 from p2pledger.network.regions import REGIONS, one_way_ms
 from p2pledger.network.shaping import UNSHAPED, Chance, Link, LinkShape, Uplink
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.saved_text import toml_of

@@ -25,10 +25,10 @@ The lines of a dead node may end in the middle of one. A node that would write m
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.node.effects import Mark, Stage
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 
 __all__ = ["FULL", "TRACE_SCHEMA", "Moment", "Timelines", "Trace", "header_line", "line_of", "parse_trace"]

@@ -10,10 +10,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from p2pledger import core
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG
 from p2pledger.primitives.parameters import Parameters, limits_of
 from p2pledger.primitives.rules import FIRST_RULES

@@ -7,11 +7,12 @@ The engine's own effects that concern other nodes (``Broadcast``, ``Send``, ``Wa
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import Any
 
 from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.messages import ProgressStatus, Rules
 from p2pledger.primitives.records import Record
 

@@ -10,11 +10,12 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final, overload
 
 from p2pledger import core
 from p2pledger.node.batches import Segment, limits_of
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.rules import NEWEST_RULES

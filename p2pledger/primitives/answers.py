@@ -7,10 +7,10 @@ between the two. Views have answers of their own, whose bytes are versioned: ``p
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Annotated, Any, Self, TypeAlias
 
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, AssetName, Digest, Weight
 from p2pledger.primitives.forms import Formed, function_of, reader_of, within
 from p2pledger.primitives.reasons import MOST_RULE_BYTES
@@ -54,6 +54,10 @@ class Reply(Formed):
     """Base of the answers: `values` is the result that travels, `read` takes it from one that came."""
 
     __slots__ = ()
+
+    @classmethod
+    def _made_names(cls) -> tuple[str, ...]:
+        return ("values", "read")
 
     @classmethod
     def methods(cls) -> Mapping[str, Any]:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from p2pledger import core
 from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG, BLOCK_TAG, SEAL_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import Keypair

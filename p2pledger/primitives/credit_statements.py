@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
 from p2pledger.primitives.answers import Reply
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["MOST_CHECKS", "CheckVerdict", "ChecksAnswer", "LimitLine", "Limits"]
 

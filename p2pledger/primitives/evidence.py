@@ -20,13 +20,13 @@ The two statements may stand in either order. Kind 2 is not used: what contradic
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
 from p2pledger import core
 from p2pledger.primitives.blocks import Block, Header
 from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import SEAL_TAG
 from p2pledger.primitives.validators import Validators

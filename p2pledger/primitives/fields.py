@@ -7,12 +7,13 @@ means to people. How fields make up records, and these operations, rows and mess
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum, StrEnum
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives.codec import U64_MAX, Fields, Value
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.policies import Policy
 

@@ -35,8 +35,8 @@ from __future__ import annotations
 
 import re
 import types
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, fields, is_dataclass, replace
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import fields, is_dataclass, replace
 from enum import Enum, IntEnum, StrEnum
 from functools import partial
 from itertools import pairwise
@@ -54,6 +54,7 @@ from typing import (
 )
 
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.deferred import dataclass, defer
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.fields import (
     ANY_SIZE,
@@ -509,6 +510,15 @@ class _Members(dict[Any, Enum]):
         raise AssertionError(f"the state is broken: {value!r} is no {self.kind.__name__}")
 
 
+@once
+def _methods_of(kind: type[Formed]) -> Mapping[str, Any]:
+    return kind.methods()
+
+
+def _method_of(name: str, kind: type[Formed]) -> Any:
+    return _methods_of(kind)[name]
+
+
 class Formed:
     """Base of frozen slotted dataclasses whose ``form`` gives them functions of their own."""
 
@@ -517,10 +527,18 @@ class Formed:
 
     def __init_subclass__(cls) -> None:
         # ``dataclass(slots=True)`` makes each class twice. The second one has its fields, and is the one that stays.
-        if "__dataclass_fields__" in vars(cls):
-            cls.form = form_of(cls)
-            for name, method in cls.methods().items():
-                setattr(cls, name, method)
+        if "__dataclass_fields__" not in vars(cls):
+            return
+        if "form" not in vars(cls):
+            defer(cls, "form", form_of)
+        # A process uses few of its classes, so each gets its methods at their first use.
+        for name in cls._made_names():
+            defer(cls, name, partial(_method_of, name))
+
+    @classmethod
+    def _made_names(cls) -> Iterable[str]:
+        """The names in ``methods``. A family that knows them beforehand spares the import that work."""
+        return _methods_of(cls).keys()
 
     @classmethod
     def methods(cls) -> Mapping[str, Any]:
@@ -541,11 +559,15 @@ class Operation(Formed):
     grown: ClassVar[int]
 
     @classmethod
+    def _made_names(cls) -> Iterable[str]:
+        return ("values", "read", "complete", "grown") if hasattr(cls, "code") else ()
+
+    @classmethod
     def methods(cls) -> Mapping[str, Any]:
         if not hasattr(cls, "code"):
             return {}
         write = function_of(cls, "lambda self: (_code, {written})", _code=cls.code)
-        said = {"values": write, "read": staticmethod(reader_of(cls))}
+        said = {"values": write, "read": staticmethod(reader_of(cls)), "complete": staticmethod(Operation.complete)}
         added = added_values(cls)
         if added:
             size = 1 + len(cls.form)

@@ -23,13 +23,14 @@ The *profile* says who takes part and what it costs, the *engine* how the one is
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import field, fields
 from functools import cached_property
 from types import MappingProxyType
 from typing import Final
 
 from p2pledger.primitives.blocks import Block, genesis_block
 from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.hashing import GENESIS_TAG, tagged_hash
 from p2pledger.primitives.names import account_named, account_of_key, register_code

@@ -7,12 +7,12 @@ or order) changed. It names its transaction by its number in the block, from 1 o
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Final, TypeAlias
 
 from p2pledger.primitives.answers import Reply
 from p2pledger.primitives.codec import Value
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import AssetName, Digest
 from p2pledger.primitives.forms import within
 from p2pledger.primitives.market.buckets import Bucket

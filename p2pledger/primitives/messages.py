@@ -8,11 +8,11 @@ Objects that are hashed or signed (blocks, votes, batches) travel as bytes, so t
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
 
 from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.field_types import Digest
 from p2pledger.primitives.forms import Formed, function_of, read_fields, reader_of, values_of, within
@@ -87,6 +87,10 @@ class Message(Formed):
 
     type: ClassVar[int]
     count: ClassVar[int]
+
+    @classmethod
+    def _made_names(cls) -> tuple[str, ...]:
+        return ("count", "values", "encode", "read") if hasattr(cls, "type") else ()
 
     @classmethod
     def methods(cls) -> Mapping[str, Any]:

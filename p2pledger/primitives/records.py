@@ -10,8 +10,9 @@ from the votes and from the peers.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final
+
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = [
     "LAZY_MS",

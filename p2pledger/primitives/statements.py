@@ -7,12 +7,12 @@ docs/protocol.md, section 10.1). Amounts are in smallest units, times are millis
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import cache
 from typing import Any, Final, TypeVar
 
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.credit_statements import Limits
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.forms import form_of, function_of, reader_of

@@ -7,11 +7,11 @@ two against each other. Formats: docs/protocol.md, section 4.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives import fields
 from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.field_types import Account, Amount, Approval, AssetName, PublicKey, Reference, Salt
 from p2pledger.primitives.forms import ASCENDING, Operation, Record, beyond, operation_name, values_of, within

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
 from p2pledger import core
 from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import VOTE_TAG, ZERO_HASH
 from p2pledger.primitives.keys import Keypair

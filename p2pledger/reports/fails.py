@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from decimal import Decimal
 from typing import Final
 
@@ -15,6 +14,7 @@ from p2pledger.ledger.market.reading.instructions import concerns
 from p2pledger.ledger.market.reading.reasons import Standing
 from p2pledger.ledger.rule import require_asset
 from p2pledger.ledger.tables import NOBODY
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind
 from p2pledger.reports.names import amount_of, party_text
 from p2pledger.reports.outcomes import Timeline, is_failing

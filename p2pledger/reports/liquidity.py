@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import groupby
 from math import sqrt
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
 from p2pledger.primitives.dates import DAY_MS
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.instructions import Leg
 
 __all__ = ["Credit", "Ended", "Figures", "Position", "Trade", "figures_of", "funding_for", "nets_of"]

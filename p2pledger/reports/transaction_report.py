@@ -7,7 +7,6 @@ The ledger sees settlement, and the report is about execution. So this is the le
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from decimal import Decimal
 from functools import cache, lru_cache, partial
 from types import MappingProxyType
@@ -18,6 +17,7 @@ from p2pledger.ledger.market.conditions.parties import party_named
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.dates import day_text, time_text
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
 from p2pledger.reports.names import find_party, party_text
 from p2pledger.reports.trades import Trade

@@ -15,12 +15,12 @@ import json
 import re
 import stat
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.network.topology import Topology
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair

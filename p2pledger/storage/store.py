@@ -28,11 +28,11 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
 from typing import Final
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.records import (
     SEAL_KIND,

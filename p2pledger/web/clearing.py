@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.ledger.market.conditions.markets import MarketRow
@@ -12,6 +11,7 @@ from p2pledger.ledger.market.dealings.netting.defaults import DefaultRow
 from p2pledger.ledger.market.reading.netting import losses
 from p2pledger.ledger.market.reading.readers import NotEntitled
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Resource, read
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Annotated, Final
 
 from p2pledger.contracts.decimals import number_of
@@ -14,6 +14,7 @@ from p2pledger.contracts.terms import Terms
 from p2pledger.contracts.types import contract_of
 from p2pledger.contracts.words import CHOICES, EVENTS, Said
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_types import Account, Reference
 from p2pledger.primitives.forms import within

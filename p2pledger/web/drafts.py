@@ -9,13 +9,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection
-from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from p2pledger.api.drafts import Draft
 from p2pledger.api.references import INSTRUCTION
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_types import Account, Digest, PublicKey, Signature
 from p2pledger.primitives.forms import OPTIONAL

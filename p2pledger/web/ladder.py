@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 from itertools import groupby
 from typing import Annotated, Final
 
@@ -13,6 +12,7 @@ from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.observed import Observed
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.market.reading.days import calendar_of
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_types import Account
 from p2pledger.primitives.forms import within

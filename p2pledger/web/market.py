@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from heapq import nlargest
 from itertools import islice
 from typing import Annotated, Final
 
 from p2pledger.ledger.market.conditions.instruments import InstrumentRow, circulating
 from p2pledger.ledger.tables import Asset, Holding, Party, Table
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import AssetName
 from p2pledger.primitives.forms import OPTIONAL
 from p2pledger.primitives.names import AssetKind, asset_text

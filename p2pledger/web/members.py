@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2pledger.api.events import Changed, Event, Moved, events_of, position_of
 from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.tables import Party
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_types import Account, AssetName, Reference
 from p2pledger.primitives.forms import OPTIONAL, within

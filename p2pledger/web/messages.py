@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from pathlib import PurePath
 from typing import Final
 
 from p2pledger.iso20022.inbox import exceptions
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.web.errands import Errand
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Limit, Offset, Resource, do

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Final
 
 from p2pledger import __version__
 from p2pledger.ledger.tables import EvidenceRow, Register, ValidatorsRow
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Resource, read
 

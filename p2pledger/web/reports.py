@@ -6,10 +6,10 @@ A report ends at the height of the answer (``at``). ``first`` is the height, mom
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from itertools import groupby, islice
 from typing import Annotated, Final
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_types import Account
 from p2pledger.primitives.forms import OPTIONAL, within

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from difflib import get_close_matches
 from itertools import islice
 from typing import Annotated, Final
@@ -13,6 +12,7 @@ from unicodedata import normalize
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.dealings.instructions import InstructionRow
 from p2pledger.ledger.tables import Asset, Party
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.forms import within
 from p2pledger.primitives.names import asset_text

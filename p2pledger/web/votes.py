@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.votes import Certificate, VoteKind
 from p2pledger.server.timings import read_timing
 from p2pledger.web.look import Look

@@ -5,10 +5,10 @@ Rules: ``ledger/market/dealings/servicing.py``; codes and forms: docs/operations
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
 from p2pledger.primitives.forms import Operation, within
 from p2pledger.primitives.names import object_id

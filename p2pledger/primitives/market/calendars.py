@@ -7,12 +7,12 @@ when and to which offset: the ledger knows no zones by name, so that all nodes a
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives import fields
 from p2pledger.primitives.dates import NO_OFFSET
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Day, TimeMs, TimeOfDay, UtcOffset, Weekday
 from p2pledger.primitives.forms import ASCENDING, Formed, Operation, beyond, since, within
 

@@ -6,9 +6,9 @@ are, and what follows from them, is in ``p2pledger/contracts``.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
 from p2pledger.primitives.forms import Formed, Operation, within
 from p2pledger.primitives.names import object_id

@@ -5,10 +5,10 @@ Rules: ``ledger/market/dealings/credit_rules.py``; the manual: docs/credit.md.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName
 from p2pledger.primitives.forms import Operation, within
 

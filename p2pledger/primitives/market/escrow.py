@@ -5,10 +5,10 @@ Rules: ``ledger/market/dealings/escrow.py``; codes and forms: docs/operations.md
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives import fields
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
 from p2pledger.primitives.forms import ASCENDING, OPTIONAL, Operation, within
 from p2pledger.primitives.names import object_id

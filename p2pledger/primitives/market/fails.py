@@ -5,9 +5,9 @@ Rules: ``ledger/market/dealings/fails/rules.py``; codes and forms: docs/operatio
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName, Rate, Reference
 from p2pledger.primitives.forms import OPTIONAL, Formed, Operation, within
 from p2pledger.primitives.names import object_id

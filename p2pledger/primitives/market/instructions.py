@@ -9,11 +9,11 @@ all the same.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt
 from p2pledger.primitives.forms import OPTIONAL, Formed, Operation, counted, within
 from p2pledger.primitives.hashing import LEGS_TAG, tagged_hash

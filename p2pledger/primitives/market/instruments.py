@@ -7,11 +7,11 @@ An asset becomes an *instrument* when its depository describes it. Rules, in ``l
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives import fields
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName, Country, Day, TimeMs, Topic
 from p2pledger.primitives.forms import ASCENDING, Operation, within, zero_is
 

@@ -5,9 +5,9 @@ Rules, in ``ledger/market/``: ``dealings/links.py`` and ``conditions/mirrors.py`
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import (
     Account,
     Amount,

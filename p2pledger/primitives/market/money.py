@@ -7,10 +7,10 @@ forms: docs/operations.md.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
 from p2pledger.primitives.forms import OPTIONAL, Operation, since, within
 from p2pledger.primitives.names import object_id

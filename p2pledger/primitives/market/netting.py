@@ -5,10 +5,10 @@ A *market* is the calendar that its instructions name. Rules: ``ledger/market/de
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName, TimeOfDay
 from p2pledger.primitives.forms import ASCENDING, OPTIONAL, Operation, counted, within
 from p2pledger.primitives.market.contracts import Eligible

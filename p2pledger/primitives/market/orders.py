@@ -8,10 +8,10 @@ A moment named ``until`` or ``expires`` is the last at which something holds; 0 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
 from p2pledger.primitives.forms import OPTIONAL, Operation, up_to, within, zero_is
 from p2pledger.primitives.market.buckets import Bucket

@@ -11,11 +11,11 @@ Moments named ``until_ms`` are the last at which something holds; 0 is without e
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives import fields
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import (
     Account,
     Amount,

@@ -7,11 +7,11 @@ cash, the *buyer* is secured. That holds for pledges too.
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives import fields
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
 from p2pledger.primitives.forms import ASCENDING, OPTIONAL, Formed, Operation, within, zero_is
 from p2pledger.primitives.market.contracts import Eligible

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from dataclasses import dataclass, fields, is_dataclass
+from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import cache
 from typing import Any, Final
@@ -14,6 +14,7 @@ from p2pledger.ledger.market.conditions.parties import holder_of, party_named
 from p2pledger.ledger.market.dealings.instructions import Moment
 from p2pledger.ledger.tables import Account, Asset, Holding, PartRow, Table, TableRow
 from p2pledger.primitives.dates import day_text, time_text
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.shown import plain_of
 from p2pledger.reports.names import amount_of
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 
 from p2pledger.ledger.books import Books
@@ -14,6 +13,7 @@ from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_texts import Names
 from p2pledger.primitives.forms import operation_name
 from p2pledger.primitives.forms_text import operation_plain

@@ -22,7 +22,6 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
@@ -31,6 +30,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Table, TableRow
 from p2pledger.primitives.dates import DAY_MS, day_text
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import Formed, since
 from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, NO_OFFSET, HalfDay, Lateness, OffsetChange
 from p2pledger.primitives.reasons import Reason

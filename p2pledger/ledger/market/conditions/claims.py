@@ -14,7 +14,6 @@ The core judges the same from the same rows (``native/conditions.c``): what chan
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, ClassVar, Final
 
@@ -24,6 +23,7 @@ from p2pledger.ledger.market.conditions.instruments import holds_until
 from p2pledger.ledger.market.conditions.parties import holder_of, party_of
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.ledger.tables import Party, Table, TableRow
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer, country_is_valid
 from p2pledger.primitives.names import asset_text

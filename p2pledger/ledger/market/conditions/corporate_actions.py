@@ -23,7 +23,6 @@ no concern. The core goes on settling those, and leaves the others to the rules 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, ClassVar
 
@@ -36,6 +35,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import NOBODY, AssetFlag, Holding, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import since
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding

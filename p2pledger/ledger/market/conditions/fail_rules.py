@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
@@ -10,6 +9,7 @@ from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_k
 from p2pledger.ledger.market.conditions.instruments import class_of
 from p2pledger.ledger.market.conditions.markets import market_of, next_cycle_ms
 from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.market.netting import NettingMode
 

@@ -16,7 +16,6 @@ Whether a held unit may still leave its spot is the table's answer (``powers.py`
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, rows_over
@@ -24,6 +23,7 @@ from p2pledger.ledger.market.conditions.parties import accounts_of, party_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in, encumbrances_of, locked_by
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power
 

@@ -11,7 +11,6 @@ The flag INACTIVE of the asset repeats the status, so that plain transactions as
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import ClassVar, Self
 
 from p2pledger.ledger.books import Books
@@ -19,6 +18,7 @@ from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import Asset, AssetFlag, Flow, Table, TableRow
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.names import AssetKind, asset_text

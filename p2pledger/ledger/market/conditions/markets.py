@@ -6,13 +6,13 @@ row (``native/calendars.c``): what changes here changes there.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.netting import NettingMode
 

@@ -22,7 +22,6 @@ Only a quarantine that says so holds irrevocable instructions, with all of their
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final
 
@@ -35,6 +34,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import Operation, since
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.money import (

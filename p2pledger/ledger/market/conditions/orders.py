@@ -19,7 +19,6 @@ Which units are held is not written down but follows from the rows, each time so
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import TYPE_CHECKING, ClassVar, Final, Self
 
@@ -34,6 +33,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag, Table, TableRow, fields_of
 from p2pledger.primitives.codec import U64_MAX, Value, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order, Power

@@ -8,12 +8,12 @@ party, else to nobody. Whoever wants to know asks here.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import NOBODY, Party, Table, TableRow
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.parties import AccountKind, Role, Tier
 from p2pledger.primitives.reasons import Reason
 

@@ -21,7 +21,6 @@ The core judges the same from the same rows (``native/conditions.c``): what chan
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from functools import lru_cache
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, Self
@@ -35,6 +34,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.ledger.tables import Asset, AssetFlag, Party, Table, TableRow, register_of
 from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.parties import DropPermission, Effect, Role, RoleNumber, SetPermission
 from p2pledger.primitives.reasons import Reason

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from p2pledger.contracts.decimals import number_of
@@ -12,6 +11,7 @@ from p2pledger.contracts.observed import Observed
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.dates import day_text
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["Published", "PublishedValue", "published_key"]

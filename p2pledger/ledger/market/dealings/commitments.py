@@ -15,7 +15,6 @@ as used, so ``used`` may exceed what is there; they settle from free units, or f
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import ClassVar
 
 from p2pledger.ledger.books import Books
@@ -27,6 +26,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.credit import CommitUnits

@@ -24,7 +24,6 @@ agreement (``margin.py``) does: under it he loses only as many as cover what the
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import ClassVar, Final
 
@@ -52,6 +51,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.forms import Formed
 from p2pledger.primitives.making import replace

@@ -18,7 +18,6 @@ next attempt to settle from then on. Only while a netting cycle closes over it, 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 from functools import lru_cache
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final
@@ -30,6 +29,7 @@ from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import since
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.calendars import Lateness

@@ -21,7 +21,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, ClassVar, Final
 
@@ -36,6 +35,7 @@ from p2pledger.ledger.queries import Finding, assets, rows
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.ledger.tables import Flow, Holding, Table, TableRow, asset_of, register_of
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.links import AgreeLink, Cross, EndLink

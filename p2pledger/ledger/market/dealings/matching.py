@@ -25,13 +25,13 @@ The core compares the same rows in the same way (``native/matching.c``): what ch
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from operator import attrgetter
 from typing import ClassVar, Final, Self
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.tables import Table, TableRow
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import AssetKind

@@ -25,7 +25,6 @@ would hold up the others.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from enum import IntEnum
 from itertools import islice
 from types import MappingProxyType
@@ -40,6 +39,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.ledger.tables import AssetFlag, Table, TableRow
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.money import CancelPayment, MoneyKind, PayAcross, ReleasePayment

@@ -16,7 +16,6 @@ all buckets. ``FACTS`` says the rest, and the documentation prints it.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from types import MappingProxyType
 from typing import ClassVar, Final
 
@@ -24,6 +23,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Holding, Lock, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import Reason
 

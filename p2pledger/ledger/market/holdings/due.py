@@ -7,13 +7,13 @@ rules that make, change and end objects, and done by ``agenda.py``.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import ClassVar, Self
 
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.tables import Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["Due", "DueItem", "DueKind", "due_key", "next_due_ms", "schedule", "unschedule"]
 

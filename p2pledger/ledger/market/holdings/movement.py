@@ -23,7 +23,6 @@ Every guard whose flags match is told of every movement, whatever its cause. ``l
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from enum import Enum
 from struct import Struct
 from typing import TYPE_CHECKING, Final, Protocol
@@ -32,6 +31,7 @@ from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["Cause", "Guard", "MovedInBulk", "Movement", "SupplyGuard", "moved_in_bulk"]
 

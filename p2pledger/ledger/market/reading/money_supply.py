@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.instruments import is_mirror
 from p2pledger.ledger.market.conditions.money import Attestation, Money
@@ -12,6 +10,7 @@ from p2pledger.ledger.market.dealings.payments import waiting_amount
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.tables import Asset
 from p2pledger.primitives.codec import U64_MAX, Fields
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.money import MoneyKind
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.statements import CurrencyLine, MoneyLine, MoneySupply

@@ -11,7 +11,6 @@ share of what is still owed, rounded down. The last piece carries the remainder,
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
@@ -30,6 +29,7 @@ from p2pledger.ledger.market.dealings.instructions import (
 from p2pledger.ledger.rule import Refused, require_asset
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.amounts import amount_text
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Leg, legs_digest, terms_digest

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import ClassVar
 
 from p2pledger.ledger.market.conditions.calendars import calendar_key
 from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.fails import AuthorisePenalties
 from p2pledger.primitives.names import object_id
 

@@ -10,7 +10,6 @@ The core gathers and confirms plain instructions itself (``native/cycles.c``): w
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import IntEnum
 from itertools import islice
 from typing import ClassVar, Final, TypeVar
@@ -27,6 +26,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.netting import NettingMode

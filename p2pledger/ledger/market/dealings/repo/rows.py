@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass
 from enum import IntEnum
 from itertools import islice
 from typing import ClassVar, Final
@@ -17,6 +16,7 @@ from p2pledger.ledger.rule import (
 )
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import Formed
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.repos import (

@@ -1,0 +1,150 @@
+"""Dataclasses whose methods are compiled when they are first used.
+
+``dataclasses.dataclass`` compiles six methods for each frozen class at import. A node imports 600 such classes and uses
+few of those methods, so that was half of its start. The ``dataclass`` of this file leaves fields and slots to the
+standard one and defers the methods. The result is an ordinary dataclass, and the two kinds can inherit from each other.
+Type checkers take it for the standard one.
+
+Two threads may compile one method at the same time. Both get the same result, so there is no lock.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import reprlib
+import sys
+from collections.abc import Callable, Iterable
+from dataclasses import MISSING, FrozenInstanceError, fields
+from typing import TYPE_CHECKING, Any, Final
+
+__all__ = ["dataclass", "defer"]
+
+
+def defer(kind: type[Any], name: str, make: Callable[[type[Any]], object]) -> None:
+    """Gives a class an attribute that becomes ``make(kind)`` when it is first read."""
+    setattr(kind, name, _Deferred(kind, name, make))
+
+
+class _Deferred:
+    __slots__ = ("kind", "make", "name")
+
+    def __init__(self, kind: type[Any], name: str, make: Callable[[type[Any]], Any]) -> None:
+        self.kind, self.name, self.make = kind, name, make
+
+    def __get__(self, instance: object, owner: type[Any] | None = None) -> Any:
+        made = self.make(self.kind)
+        setattr(self.kind, self.name, made)
+        return made.__get__(instance, owner) if hasattr(made, "__get__") else made
+
+
+if TYPE_CHECKING:
+    from dataclasses import dataclass
+else:
+
+    def dataclass(kind=None, /, **options):
+        """``dataclasses.dataclass``. Only ``frozen=True, slots=True`` without other options is deferred."""
+        decorate = _record if options == {"frozen": True, "slots": True} else dataclasses.dataclass(**options)
+        return decorate if kind is None else decorate(kind)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Model:
+    """Lends what all frozen slotted dataclasses have in common."""
+
+
+def _record(given: type[Any]) -> type[Any]:
+    if not _is_plain(given):
+        return dataclasses.dataclass(frozen=True, slots=True)(given)
+    is_documented = bool(given.__doc__)
+    if not is_documented:
+        given.__doc__ = given.__name__  # Otherwise the standard one makes a text from the constructor.
+    inherits = dataclasses.is_dataclass(given)  # Then it has to be as frozen as its bases.
+    kind = dataclasses.dataclass(init=False, repr=False, eq=False, frozen=inherits, slots=True)(given)
+    for name, shared in _SHARED.items():
+        setattr(kind, name, shared)
+    for name, make in _MAKERS.items():
+        defer(kind, name, make)
+    if not is_documented:
+        defer(kind, "__doc__", _doc)
+    return kind
+
+
+def _is_plain(given: type[Any]) -> bool:
+    """Whether the class writes none of these methods itself, and its constructor takes just its fields, in order."""
+    own = vars(given)
+    inherited = [field for base in given.__bases__ for field in getattr(base, "__dataclass_fields__", {}).values()]
+    declared = [field for field in own.values() if isinstance(field, dataclasses.Field)]
+    hints = str([*inspect.get_annotations(given).values(), *[field.type for field in inherited]])
+    return (
+        own.keys().isdisjoint([*_SHARED, *_MAKERS])
+        and not any(word in hints for word in ("InitVar", "KW_ONLY"))
+        and all(one.init and one.kw_only is not True and one.default_factory is MISSING for one in inherited + declared)
+    )
+
+
+def _compiled(kind: type[Any], name: str, parameters: str, lines: list[str], **names: Any) -> Any:
+    """A method that knows ``names``. Its globals are those of the class's module, where its annotations are read."""
+    body = "\n  ".join(lines or ["pass"])
+    source = f"def outer({', '.join(names)}):\n def {name}({parameters}):\n  {body}\n return {name}"
+    made: dict[str, Any] = {}
+    exec(source, getattr(sys.modules.get(kind.__module__), "__dict__", {}), made)
+    method = made["outer"](**names)
+    method.__qualname__ = f"{kind.__qualname__}.{name}"
+    return method
+
+
+def _init(kind: type[Any]) -> Any:
+    """Sets each slot through its descriptor, which is faster than the standard ``object.__setattr__``."""
+    own = fields(kind)
+    names = {f"_set_{one.name}": getattr(kind, one.name).__set__ for one in own}
+    names |= {f"_default_{one.name}": one.default for one in own if one.default is not MISSING}
+    parameters = [one.name if one.default is MISSING else f"{one.name}=_default_{one.name}" for one in own]
+    lines = [f"_set_{one.name}(self, {one.name})" for one in own]
+    if hasattr(kind, "__post_init__"):
+        lines.append("self.__post_init__()")
+    method = _compiled(kind, "__init__", ", ".join(["self", *parameters]), lines, **names)
+    method.__annotations__ = {**{one.name: one.type for one in own}, "return": None}
+    return method
+
+
+def _tuple(of: str, chosen: Iterable[dataclasses.Field[Any]]) -> str:
+    return "(" + "".join([f"{of}.{one.name}, " for one in chosen]) + ")"
+
+
+def _eq(kind: type[Any]) -> Any:
+    compared = [one for one in fields(kind) if one.compare]
+    same = f"{_tuple('self', compared)} == {_tuple('other', compared)}"
+    line = f"return {same} if other.__class__ is self.__class__ else NotImplemented"
+    return _compiled(kind, "__eq__", "self, other", [line])
+
+
+def _hash(kind: type[Any]) -> Any:
+    hashed = [one for one in fields(kind) if (one.compare if one.hash is None else one.hash)]
+    return _compiled(kind, "__hash__", "self", [f"return hash({_tuple('self', hashed)})"])
+
+
+def _repr(kind: type[Any]) -> Any:
+    shown = ", ".join([f"{one.name}={{self.{one.name}!r}}" for one in fields(kind) if one.repr])
+    line = f"return self.__class__.__qualname__ + f'({shown})'"
+    return reprlib.recursive_repr()(_compiled(kind, "__repr__", "self", [line]))
+
+
+def _doc(kind: type[Any]) -> str:
+    return kind.__name__ + str(inspect.signature(kind)).removesuffix(" -> None")
+
+
+def _refuse_to_set(self: object, name: str, value: object) -> None:
+    raise FrozenInstanceError(f"cannot assign to field {name!r}")
+
+
+def _refuse_to_delete(self: object, name: str) -> None:
+    raise FrozenInstanceError(f"cannot delete field {name!r}")
+
+
+_MAKERS: Final = {"__init__": _init, "__eq__": _eq, "__hash__": _hash, "__repr__": _repr}
+_SHARED: Final = {
+    "__setattr__": _refuse_to_set,
+    "__delattr__": _refuse_to_delete,
+    **{name: vars(_Model)[name] for name in ("__dataclass_params__", "__getstate__", "__setstate__")},
+}
