@@ -13,6 +13,7 @@ under TYPE_CHECKING count as well: a floor that needs a name from above for its 
     reports   iso20022     (reports and audit trails from a node's files; messages and their exceptions queue)
     cluster
     server
+    light                  (a client that checks what it is told)
     api                    (of the network only its sockets, transport/, and the certificates they need)
                            (and of storage how a small file is kept whole, files.py)
     storage                (knows values, neither node nor network)
@@ -73,6 +74,9 @@ MAP: dict[str, frozenset[str]] = {
     "load": frozenset({"core", "primitives", "network.transport", "api", "cluster"}),
     "sim": frozenset({"core", "primitives", "ledger", "consensus", "node", "network", "storage"}),
 }
+MAP["light"] = frozenset({"core", "primitives", "ledger", "api", "storage.files"})
+MAP["server"] |= {"light"}
+MAP["cluster"] |= {"light"}
 MAP["reports"] = frozenset({"core", "primitives", "contracts", "ledger", "network.contents", "storage", "server"})
 MAP["iso20022"] = frozenset({"primitives", "ledger", "storage", "api", "cluster"})
 MAP["web"] |= {"reports", "iso20022"}

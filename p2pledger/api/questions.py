@@ -68,6 +68,7 @@ from p2pledger.primitives.statements import (
     VenueReport,
     unpack,
 )
+from p2pledger.primitives.storage_answers import ChunkAnswer, StorageAnswer, TurnsAnswer
 
 __all__ = ["Questions", "Viewed"]
 
@@ -218,6 +219,22 @@ class Questions(Connection):
     async def forks(self) -> tuple[ForkLine, ...]:
         """The last reorganisations of the node, newest last."""
         return tuple([_read(ForkLine, "forks", line) for line in await self.query("forks")])
+
+    async def storage(self) -> StorageAnswer:
+        """From which height on the node keeps blocks, and which snapshots it offers."""
+        return await self._reply(StorageAnswer, "storage")
+
+    @checked
+    async def turns(self, epoch: int) -> TurnsAnswer:
+        """Proofs of the validators from an epoch (2 or later) on, up to 64. RequestFailed ``no_turns``."""
+        return await self._reply(TurnsAnswer, "turns", epoch, 1)
+
+    @checked
+    async def snapshot_chunk(self, height: int, cursor: int = 0) -> ChunkAnswer:
+        """A chunk of the snapshot of a height; ``cursor`` is that of the answer before."""
+        self.check_loop()
+        async with self._viewing:
+            return await self._reply(ChunkAnswer, "snapshot", height, cursor)
 
     async def index_port(self) -> int:
         """Where the index of the node listens, on the node's host; ``api/index.py`` talks to it.

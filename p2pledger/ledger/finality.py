@@ -29,8 +29,8 @@ whom he trusts.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Iterator, Sequence
+from typing import Final, Protocol
 
 from p2pledger import core
 from p2pledger.ledger import proofs
@@ -43,14 +43,33 @@ from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.validators import Validators
 from p2pledger.primitives.votes import Certificate, VoteKind, vote_message
 
-__all__ = ["MAX_FINALITY_BYTES", "Finality", "FinalityProof", "Turn", "check_finality", "turn_of"]
+__all__ = [
+    "MAX_FINALITY_BYTES",
+    "Finality",
+    "FinalityProof",
+    "Turn",
+    "ValidatorSets",
+    "check_finality",
+    "check_headers",
+    "check_turn",
+    "turn_of",
+]
 
 MAX_FINALITY_BYTES: Final = 64 * 1024 * 1024
 _MAX_TURNS: Final = 100_000
+_MAX_TURN_BYTES: Final = 393_216
 _MAX_HEADERS: Final = 100_000
 _MAX_HEADER_BYTES: Final = 1_024
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 _MAX_CERTIFICATE_BYTES: Final = 98_304
+
+
+class ValidatorSets(Protocol):
+    """The validators of the first epochs, by epoch. Iteration gives each different set at least once."""
+
+    def __len__(self) -> int: ...
+    def __getitem__(self, epoch: int, /) -> Validators: ...
+    def __iter__(self) -> Iterator[Validators]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +82,24 @@ class Turn:
 
     def values(self) -> tuple[bytes, tuple[bytes, ...], bytes]:
         return self.proof, self.headers, self.certificate
+
+    def encode(self) -> bytes:
+        return encode(self.values())
+
+    @classmethod
+    def of(cls, values: object) -> Turn:
+        """PeerFault ``malformed``."""
+        fields = Fields(values, what="turn", count=3)
+        return cls(
+            fields.binary("proof", most=proofs.MAX_PROOF_BYTES),
+            fields.binaries("headers", most=_MAX_HEADERS),
+            fields.binary("certificate", most=_MAX_CERTIFICATE_BYTES),
+        )
+
+    @classmethod
+    def decode(cls, data: bytes) -> Turn:
+        """PeerFault ``malformed`` or ``too_large``."""
+        return cls.of(decode(data, limit_bytes=_MAX_TURN_BYTES, what="turn"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,16 +121,7 @@ class FinalityProof:
         values = decode(data, limit_bytes=MAX_FINALITY_BYTES, what="finality proof")
         fields = Fields(values, what="finality proof", count=5, version=1)
         genesis = fields.binary("genesis", most=_MAX_GENESIS_BYTES)
-        turns = []
-        for row in fields.array("turns", most=_MAX_TURNS):
-            turn = Fields(row, what="turn", count=3)
-            turns.append(
-                Turn(
-                    turn.binary("proof", most=proofs.MAX_PROOF_BYTES),
-                    turn.binaries("headers", most=_MAX_HEADERS),
-                    turn.binary("certificate", most=_MAX_CERTIFICATE_BYTES),
-                )
-            )
+        turns = [Turn.of(row) for row in fields.array("turns", most=_MAX_TURNS)]
         headers = fields.binaries("headers", most=_MAX_HEADERS)
         return cls(genesis, tuple(turns), headers, fields.binary("certificate", most=_MAX_CERTIFICATE_BYTES))
 
@@ -141,24 +169,32 @@ def check_finality(data: bytes, genesis_hash: bytes | None = None) -> Finality:
         raise PeerFault(f"under {genesis.engine} nobody signs that a block is final", code="wrong_engine")
     sets = [genesis.validator_set, Validators(1, genesis.validator_set.members)]
     for turn in proof.turns:
-        epoch = len(sets)
-        headers = _chain(turn.headers, genesis, sets)
-        if headers[0].epoch != epoch - 1:
-            raise PeerFault(
-                f"the turn to epoch {epoch} stands on a block of epoch {headers[0].epoch}", code="wrong_epoch"
-            )
-        certificate = _certificate(turn.certificate, headers[-1], genesis.network_id, sets)
-        if certificate.epoch != epoch - 1:
-            raise PeerFault(f"the turn to epoch {epoch} is signed by epoch {certificate.epoch}", code="wrong_epoch")
-        table, key, row = proofs.verify(headers[0].parent_state_root, turn.proof)
-        if table != Table.VALIDATORS or key != validators_key(epoch):
-            raise PeerFault(f"the turn to epoch {epoch} proves another row", code="bad_proof")
-        members = sets[-1].members if row is None else ValidatorsRow.decode(row).members
-        sets.append(Validators(epoch, members))
-    headers = _chain(proof.headers, genesis, sets)
+        sets.append(check_turn(turn, genesis, sets))
+    return check_headers(proof.headers, proof.certificate, genesis, sets)
+
+
+def check_turn(turn: Turn, genesis: Genesis, sets: ValidatorSets) -> Validators:
+    """The validators of the first epoch that ``sets`` lacks. PeerFault as from ``check_finality``."""
+    epoch = len(sets)
+    headers = _chain(turn.headers, genesis, sets)
+    if headers[0].epoch != epoch - 1:
+        raise PeerFault(f"the turn to epoch {epoch} stands on a block of epoch {headers[0].epoch}", code="wrong_epoch")
+    certificate = _certificate(turn.certificate, headers[-1], genesis.network_id, sets)
+    if certificate.epoch != epoch - 1:
+        raise PeerFault(f"the turn to epoch {epoch} is signed by epoch {certificate.epoch}", code="wrong_epoch")
+    table, key, row = proofs.verify(headers[0].parent_state_root, turn.proof)
+    if table != Table.VALIDATORS or key != validators_key(epoch):
+        raise PeerFault(f"the turn to epoch {epoch} proves another row", code="bad_proof")
+    members = sets[epoch - 1].members if row is None else ValidatorsRow.decode(row).members
+    return Validators(epoch, members)
+
+
+def check_headers(encoded: tuple[bytes, ...], signed: bytes, genesis: Genesis, sets: ValidatorSets) -> Finality:
+    """That the first header is final, by the certificate of the last. PeerFault as from ``check_finality``."""
+    headers = _chain(encoded, genesis, sets)
     if headers[0].height > _last_height(headers[0].epoch, genesis):
         raise PeerFault("a closing block is no part of the chain", code="closing_block")
-    certificate = _certificate(proof.certificate, headers[-1], genesis.network_id, sets)
+    certificate = _certificate(signed, headers[-1], genesis.network_id, sets)
     validators = sets[certificate.epoch]
     names = tuple(validators.members[signer].name for signer in certificate.signers)
     return Finality(genesis.hash, headers[0], headers[-1], names, validators)
@@ -168,7 +204,7 @@ def _last_height(epoch: int, genesis: Genesis) -> int:
     return (epoch + 1) * genesis.parameters.epoch_blocks
 
 
-def _chain(encoded: tuple[bytes, ...], genesis: Genesis, sets: Sequence[Validators]) -> tuple[Header, ...]:
+def _chain(encoded: tuple[bytes, ...], genesis: Genesis, sets: ValidatorSets) -> tuple[Header, ...]:
     """Headers of this network, each the child of the one before, each in the epoch that its height says."""
     if not encoded:
         raise PeerFault("there is no header", code="broken_chain")
@@ -195,7 +231,7 @@ def _chain(encoded: tuple[bytes, ...], genesis: Genesis, sets: Sequence[Validato
     return headers
 
 
-def _certificate(data: bytes, header: Header, network_id: bytes, sets: Sequence[Validators]) -> Certificate:
+def _certificate(data: bytes, header: Header, network_id: bytes, sets: ValidatorSets) -> Certificate:
     """The finalisation of this very block by a quorum of its epoch's validators."""
     _refuse_repeated_signers(data)
     certificate = Certificate.decode(data)
@@ -235,7 +271,7 @@ def _refuse_repeated_signers(data: bytes) -> None:
 
 
 def _refuse_removed(
-    bad: Sequence[tuple[int, bytes]], message: bytes, validators: Validators, sets: Sequence[Validators]
+    bad: Sequence[tuple[int, bytes]], message: bytes, validators: Validators, sets: ValidatorSets
 ) -> None:
     """A name of its own for a signature by somebody who was a validator before and is none in this epoch."""
     former = {seat.key for past in sets for seat in past.members if validators.signer_of(seat.key) is None}

@@ -20,6 +20,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.forms import Account, AssetName, Form, ListOf, Record
 from p2pledger.primitives.messages import Query
 from p2pledger.primitives.parameters import limits_of
+from p2pledger.primitives.storage_answers import Pruned
 from p2pledger.primitives.transactions import SignedTransaction
 
 __all__ = ["concerns", "named_together", "transactions_told"]
@@ -39,6 +40,8 @@ def transactions_told(query: Query, node: Node, reader: Reader) -> tuple[Callabl
     height, first = fields.integer("height"), fields.integer("from")
     named = frozenset(fields.binaries("ids", 32, most=_MOST_NAMED))
     data = node.archive.final_block(height) if 0 < height <= node.final_height else None
+    if 0 < height < node.retention.first_height:
+        raise Pruned(f"block {height}", node.retention.first_height)
     if data is None:
         raise PeerFault(f"there is no final block of height {height} here", code="unknown_height")
     block = Block.decode(data)

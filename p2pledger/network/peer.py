@@ -49,6 +49,7 @@ from p2pledger.network.effects import (
     TimerFired,
 )
 from p2pledger.network.fetch import Fetcher
+from p2pledger.network.gaps import Gaps
 from p2pledger.network.heaviest import HeaviestTalk
 from p2pledger.network.queries import FAILED, HEAVY, NodeStatus, answer, heavy_answer, or_failed, reader_of
 from p2pledger.network.relay import HEARTBEAT_MS, Relay
@@ -175,6 +176,7 @@ class Peer:
         self.has_news = False
         """Something has happened since it looked around that may have to do with more than the node."""
         self._talk: Talk = VotingTalk(self, faults) if genesis.engine == "simplex" else HeaviestTalk(self)
+        self._gaps = Gaps(self, self._talk)
 
     # --- what the shell reads -------------------------------------------------------------------------------------
 
@@ -288,6 +290,7 @@ class Peer:
             self.obey(self.node.proceed(now_ms))
             self._fetch_batches()
             self._talk.ask()
+            self._gaps.look()
             self._tend_relay()
             self._discover()
             self._set_timer()
@@ -536,6 +539,8 @@ class Peer:
                 session.final_height = max(session.final_height, message.final_height)
                 session.head_height, session.head = message.head_height, message.head
                 session.has_spoken = True
+            case Answer():
+                self._gaps.take(session, message)
             case WantAddresses(port):
                 self._tell_addresses(session, port)
             case Addresses():
@@ -633,6 +638,7 @@ class Peer:
 
     def _set_timer(self) -> None:
         times = [self.node.next_timer_ms, self._beat_at_ms, self._batches.next_due_ms, *self._talk.timers_ms()]
+        times.append(self._gaps.due_ms)
         if self._discovery is not None:
             times.append(self._discovery.due_ms)
         at_ms = min((time_ms for time_ms in times if time_ms is not None), default=None)

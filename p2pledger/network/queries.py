@@ -23,6 +23,7 @@ from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Table, asset_of
 from p2pledger.ledger.transition import simulate
 from p2pledger.network.contents import transactions_told
+from p2pledger.network.storage_queries import CHUNK_US, chunk_told, storage_told, turns_told
 from p2pledger.node.node import Node
 from p2pledger.primitives import answers
 from p2pledger.primitives.codec import Fields, Value
@@ -32,6 +33,7 @@ from p2pledger.primitives.keys import verify
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.messages import Answer, Query
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.storage_answers import Pruned
 from p2pledger.primitives.transactions import SignedTransaction
 
 __all__ = [
@@ -72,7 +74,7 @@ work."""
 _PRIVATE: Final = frozenset({Table.BENEFICIARIES, Table.HOLDER_SUMS})
 """Tables that are not handed out row by row: who stands behind an account is for those entitled to it; and what a party
 holds in all, less what is in its own accounts, is its share behind those of others."""
-HEAVY: Final = ("supply", "view", "transactions")
+HEAVY: Final = ("supply", "view", "transactions", "snapshot")
 """Questions whose answers may read the whole state, or a whole block."""
 FAILED: Final = "failed"
 """Code of what this program should have answered and could not."""
@@ -206,6 +208,8 @@ def _answered(query: Query, respond: Callable[[], answers.Reply | answers.ForksA
         return Answer(query.request, "", respond().values())
     except (_NoAnswer, views.NoView) as refusal:
         return Answer(query.request, refusal.code, (refusal.sentence,))
+    except Pruned as refusal:
+        return Answer(query.request, refusal.code, (str(refusal),))
     except NotEntitled as refusal:
         return Answer(query.request, "not_entitled", (str(refusal),))
     except PeerFault as fault:
@@ -275,6 +279,8 @@ def _whole_block(node: Node, height: int) -> answers.BlockAnswer:
         codes = node.final_outcome.codes or node.archive.receipts(height) or b""
         return answers.BlockAnswer(node.final_block.encode(), proof, codes)
     block = node.archive.final_block(height)
+    if height < node.retention.first_height:
+        raise Pruned(f"block {height}", node.retention.first_height)
     if block is None:
         raise _NoAnswer("unknown_height", f"height {height} is not in the block log")
     return answers.BlockAnswer(block, node.archive.finalisation(height) or b"", node.archive.receipts(height) or b"")
@@ -285,8 +291,11 @@ def _batch(node: Node, fields: Fields, reader: Reader) -> answers.BatchAnswer:
     if not reader.reads_all:
         raise reader.refusal("whole batches")
     data = node.batch(digest)
+    if data is None and node.retention.is_pruned(digest):
+        raise Pruned(f"batch {digest.hex()}", node.retention.first_height)
     if data is None:
-        raise _NoAnswer("unknown_batch", f"there is no batch {digest.hex()}")
+        since = f" from height {node.retention.first_height} on" if node.retention.joined_height else ""
+        raise _NoAnswer("unknown_batch", f"there is no batch {digest.hex()}{since}")
     return answers.BatchAnswer(data)
 
 
@@ -468,6 +477,8 @@ def heavy_answer(query: Query, node: Node, reader: bytes, session: str = "") -> 
                 return Answer(query.request, "bad_arguments", (str(fault),))
 
         return run, _VIEW_US + sum(map(version.count, _READ_BY_VIEWS))
+    if query.kind == "snapshot":
+        return (lambda: _answered(query, lambda: chunk_told(query, node, scope))), CHUNK_US
     if query.kind == "transactions":
         return _told(query, node, scope)
     if query.arguments:
@@ -480,13 +491,13 @@ def heavy_answer(query: Query, node: Node, reader: bytes, session: str = "") -> 
 def _told(query: Query, node: Node, reader: Reader) -> tuple[Callable[[], Answer], int]:
     """What ``transactions_told`` says, or why it says nothing."""
 
-    def refused(fault: PeerFault) -> Answer:
+    def refused(fault: PeerFault | Pruned) -> Answer:
         code = "bad_arguments" if fault.code == "malformed" else fault.code
         return Answer(query.request, code, (str(fault),))
 
     try:
         work, cost_us = transactions_told(query, node, reader)
-    except PeerFault as fault:
+    except (PeerFault, Pruned) as fault:
         refusal = refused(fault)
         return (lambda: refusal), 1
 
@@ -558,6 +569,8 @@ _KINDS: Final[dict[str, tuple[int, Callable[[Node, Fields, Reader], answers.Repl
     "index": (0, _index),
     "head": (0, _head),
     "forks": (0, _forks),
+    "storage": (0, storage_told),
+    "turns": (2, turns_told),
 }
 """kind -> (number of arguments, the function)."""
 

@@ -106,7 +106,9 @@ class Sync:
         is_executed: Callable[[bytes], bool],
     ) -> tuple[PeerSession, int] | None:
         """Whom to ask now, and from which height on. ``own_height`` is the executed head's in the chain family."""
-        ahead = sorted(key for key, other in sessions.items() if other.final_height > own_height)
+        ahead = sorted(
+            key for key, other in sessions.items() if other.first_height <= own_height + 1 <= other.final_height
+        )
         if not ahead:
             self._stop()
             return None

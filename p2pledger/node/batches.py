@@ -167,6 +167,8 @@ class BatchPool:
     _recent_by_height: deque[tuple[int, tuple[bytes, ...]]] = field(default_factory=deque)
     later: set[bytes] = field(default_factory=set)
     """Open batches with an operation that the first rules version does not know."""
+    doubtful: set[bytes] = field(default_factory=set)
+    """Open batches that may have been ordered before the snapshot that this node started from. It proposes none."""
 
     def lane_bytes(self, maker: bytes) -> int:
         """Bytes of this maker's batches that are held and not final."""
@@ -226,6 +228,7 @@ class BatchPool:
         batch = self.open.pop(digest)
         self.open_bytes -= batch.size_bytes
         self.later.discard(digest)
+        self.doubtful.discard(digest)
         maker = batch.columns.maker
         self._lanes[maker] -= batch.size_bytes
         if not self._lanes[maker]:

@@ -23,6 +23,7 @@ from p2pledger.node.batches import HeldBatch, Segment
 from p2pledger.node.chain import Entry
 from p2pledger.node.effects import Admitted, TellFinal
 from p2pledger.node.mempool import Candidate, Checked, Mempool
+from p2pledger.node.retention import retention_of
 from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.messages import Rules
 from p2pledger.primitives.parameters import Parameters
@@ -254,8 +255,9 @@ class Desk:
         """What became of a transaction, and where: in a block that may be long past."""
         data = self._archive.final_block(row.height)
         header = root.block.header if data is None else Block.decode(data).header
+        time_ms = 0 if row.height < retention_of(self._archive).first_height else header.time_ms
         code = row.code.to_bytes(2, "big") + row.operation.to_bytes(2, "big")
-        return TellFinal(client, row.height, header.time_ms, identifier, code, ((0, row.rule),) if row.rule else ())
+        return TellFinal(client, row.height, time_ms, identifier, code, ((0, row.rule),) if row.rule else ())
 
 
 def rules_among(rules: Mapping[int, str], indexes: Sequence[int]) -> Rules:

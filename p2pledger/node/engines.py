@@ -23,9 +23,9 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.validators import Validators
 from p2pledger.primitives.votes import Certificate, Vote
 
-__all__ = ["make_chain_engine", "make_simplex", "rule_of"]
+__all__ = ["PAST_BLOCKS", "make_chain_engine", "make_simplex", "rule_of"]
 
-_PAST_BLOCKS: Final = 256
+PAST_BLOCKS: Final = 256
 """Final blocks that a chain engine is reminded of at a start."""
 
 
@@ -71,7 +71,7 @@ def make_chain_engine(
         or genesis.validator_set.signer_of(keypair.public_key) is not None
     )
     past = []
-    for height in range(max(1, final.height - _PAST_BLOCKS), final.height):
+    for height in range(max(1, final.height - PAST_BLOCKS), final.height):
         data = archive.final_block(height)
         if data is not None:
             past.append(BlockRef.of(Block.decode(data).header))

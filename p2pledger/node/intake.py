@@ -21,6 +21,7 @@ from itertools import islice
 from typing import Final
 
 from p2pledger import core
+from p2pledger.ledger.queries import remembered
 from p2pledger.node.archive import Recovery
 from p2pledger.node.batches import (
     BadBatch,
@@ -37,6 +38,7 @@ from p2pledger.node.effects import Admitted, Persist, Stage, StreamBatch, WantBa
 from p2pledger.node.family import Family, Home
 from p2pledger.node.makers import Makers
 from p2pledger.node.mempool import Candidate, Checked, check_transactions
+from p2pledger.node.retention import retention_of
 from p2pledger.node.room import Backlog
 from p2pledger.primitives.blocks import sign_batch
 from p2pledger.primitives.reasons import Reason
@@ -88,6 +90,7 @@ class Intake:
         self._makers = Makers(home.genesis, home.epochs)
         self.pool = BatchPool(self._parameters, self._makers.is_stranger)
         self.desk = Desk(self._parameters, home.archive)
+        self._retention = retention_of(home.archive)
         self._backlog = Backlog()
         self.dropped = 0
         """Batches that were not kept because their maker's lane was full."""
@@ -109,6 +112,7 @@ class Intake:
             columns = core.scan_batch(data, self._network_id, limits_of(self._parameters))
             if columns.digest not in self.pool.open:
                 self.pool.add(HeldBatch(data, columns, 0, home.final_height))
+                self._doubt(columns)
 
     def start(self) -> None:
         """Sequences only name batches of one maker; the clock makes them grow over restarts without a disk."""
@@ -239,9 +243,11 @@ class Intake:
         A block that was refused has named them, or they are from a chain that was left. They are no unfinished work.
         """
         if not self.pool.later:
-            return frozenset()
+            return self.pool.doubtful
         version, held = self._rules_version, self.pool.open
-        return {digest for digest in self.pool.later if held[digest].columns.rules_version > version}
+        return self.pool.doubtful | {
+            digest for digest in self.pool.later if held[digest].columns.rules_version > version
+        }
 
     def _lane_has_room(self) -> bool:
         return self.pool.has_room(self._own_key, self._parameters.max_batch_bytes)
@@ -305,7 +311,7 @@ class Intake:
         digest = likely_digest(data)
         if digest is None:
             self._out.offend(sender, "malformed_batch", "a batch has not the form of one")
-        elif not self._is_held(digest) and digest not in self._checking and self._home.archive.batch(digest) is None:
+        elif not self._is_held(digest) and digest not in self._checking and self._is_new(digest, wanted=wanted):
             self._check(digest, data, sender, wanted=wanted)
 
     def want(self, digests: Iterable[bytes], hints: tuple[bytes, ...]) -> None:
@@ -313,6 +319,24 @@ class Intake:
         wanted = tuple(digest for digest in digests if digest not in self._checking)
         if wanted:
             self._out.put(WantBatches(wanted, hints))
+
+    def _is_new(self, digest: bytes, *, wanted: bool) -> bool:
+        """Whether no final block has ordered a batch, or a quorum has accepted it again all the same.
+
+        Validators that started from a snapshot can be led to do that. The transactions then count as copies.
+        """
+        if self._home.archive.batch(digest) is None and not self._retention.is_pruned(digest):
+            return True
+        return wanted and digest not in self._chain.root.digests and self._chain.needs(digest)
+
+    def _doubt(self, batch: core.Columns) -> None:
+        """A node knows no digests from before its snapshot. The state shows whether such a batch looks used."""
+        home, joined = self._home, self._retention.joined_height
+        if joined and batch.count and batch.epoch <= home.epochs.after(joined):
+            for at in (0, batch.count - 1):
+                until, identifier = batch.valid_until(at), batch.ids[32 * at : 32 * at + 32]
+                if until <= home.final_height or remembered(home.final_version, until, identifier) is not None:
+                    self.pool.doubtful.add(batch.digest)
 
     def _is_held(self, digest: bytes) -> bool:
         return digest in self.pool.open or digest in self.pool.recent
@@ -393,6 +417,8 @@ class Intake:
         if not self.pool.open:
             self._moved_ms = self._out.now_ms
         self.pool.add(held)
+        if not held.segments:
+            self._doubt(held.columns)
         self._out.put(Persist((BatchRecord(held.digest, held.columns.maker, held.columns.sequence, held.data),)))
 
     # --- the end of a batch ---------------------------------------------------------------------------------------

@@ -46,7 +46,9 @@ from p2pledger.node.proposals import Proposals
 from p2pledger.node.reorganisation import Head
 from p2pledger.node.replay import replay
 from p2pledger.node.reports import Reports
+from p2pledger.node.retention import retention_of
 from p2pledger.node.rules import Rules
+from p2pledger.node.turns import TurnRecorder
 from p2pledger.node.voting import Voting
 from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.errors import PeerFault
@@ -87,6 +89,7 @@ class Node:
         self.parameters = genesis.parameters
         self.network_id = genesis.network_id
         self.archive = archive
+        self.retention = retention_of(archive)
         recovery = recovery or Recovery()
         self.chain, self.certified = replay(genesis, archive, recovery)
         """``certified``: the newest outcome whose roots a final header carries, and its height."""
@@ -107,6 +110,7 @@ class Node:
             if genesis.engine == "simplex"
             else Heaviest(self, recovery)
         )
+        self._turns = TurnRecorder(archive, self._family)
         self._intake = Intake(self, self._family, recovery)
         self.pool = self._intake.pool
         self._followers = Followers(self.parameters, self._intake.desk, self.pool, self.chain)
@@ -305,6 +309,7 @@ class Node:
         They are final at once; the engine, which may know of a much later finalisation already, follows.
         """
         self._begin(now_ms)
+        self._turns.fetched = certificate
         records: list[Record] = []
         for block in blocks:
             entry = self.chain.add(block)
@@ -517,11 +522,12 @@ class Node:
         self.chain.advance(entry)
         self._followers.final(entry)
         self._family.finalised(entry)
+        turns = self._turns.records(block.header, self.certified[0].version)
         ref = consensus.BlockRef.of(block.header)
         if ref.height > self._family.engine.final.height:
             self.tell_engine(consensus.FinalReached(ref))
         records = (FinalRecord(block.height, block.id), ReceiptsRecord(block.height, block.id, outcome.codes))
-        self.out.put(Persist(records))
+        self.out.put(Persist((*records, *turns)))
         self.transactions_final += len(outcome)
         self._intake.finalised(entry)
         if block.height % _FORGET_EVERY == 0:

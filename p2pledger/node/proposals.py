@@ -32,6 +32,7 @@ from p2pledger.node.batches import BatchPool
 from p2pledger.node.chain import Chain, Entry
 from p2pledger.node.epochs import Epochs
 from p2pledger.node.outbox import Outbox
+from p2pledger.node.retention import retention_of
 from p2pledger.node.room import BlockRoom
 from p2pledger.node.rules import Rules
 from p2pledger.primitives.blocks import Block, Header
@@ -97,6 +98,7 @@ class Proposals:
         self._chain = chain
         self._pool = pool
         self._archive = archive
+        self._retention = retention_of(archive)
         self._rules = rules or Rules(Chainspec.of(genesis), Outbox())
         self._builders = builders
         self._has_epochs = not Epochs(genesis).is_endless
@@ -192,7 +194,7 @@ class Proposals:
                     return Verdict(block, "batch_already_ordered")
                 if digest not in self._absent:
                     # The disk is asked once: what gets there later comes through the pool.
-                    if self._archive.batch(digest) is not None:
+                    if self._archive.batch(digest) is not None or self._retention.is_pruned(digest):
                         return Verdict(block, "batch_already_ordered")
                     self._absent.add(digest)
                 missing.append(digest)
@@ -245,7 +247,7 @@ class Proposals:
         room = self.room.size_bytes
         digests: list[bytes] = []
         for digest, held in self._pool.open.items():
-            if digest in ordered or held.columns.rules_version > version:
+            if digest in ordered or digest in self._pool.doubtful or held.columns.rules_version > version:
                 continue
             if held.size_bytes > room or len(digests) == self._parameters.max_block_batches:
                 break

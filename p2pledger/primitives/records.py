@@ -24,6 +24,7 @@ __all__ = [
     "ForgetRecord",
     "ReceiptsRecord",
     "Record",
+    "TurnRecord",
     "VoteRecord",
     "must_be_durable",
 ]
@@ -100,6 +101,14 @@ class ReceiptsRecord(Record):
     height: int
     block: bytes
     codes: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class TurnRecord(Record):
+    """The proof of who validates in an epoch (``ledger/finality.py``). It is never pruned."""
+
+    epoch: int
+    data: bytes
 
 
 @dataclass(frozen=True, slots=True)

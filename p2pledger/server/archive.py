@@ -19,6 +19,7 @@ from p2pledger.primitives.records import (
     ForgetRecord,
     ReceiptsRecord,
     Record,
+    TurnRecord,
 )
 from p2pledger.primitives.votes import VoteKind
 from p2pledger.storage.store import Store
@@ -110,6 +111,8 @@ def _readable(record: Record) -> Sequence[tuple[tuple[str, Any], bytes]]:
         return ((("final", record.height), record.block),)
     if isinstance(record, ReceiptsRecord):
         return ((("receipts", record.height), record.codes),)
+    if isinstance(record, TurnRecord):
+        return ((("turn", record.epoch), record.data),)
     if isinstance(record, ForgetRecord):
         return [(("batch", digest), _FORGOTTEN) for digest in record.batches]
     return ()

@@ -15,6 +15,7 @@ import json
 import re
 import stat
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
@@ -61,6 +62,8 @@ _KINDS: Final = {
     str: "a text", int: "a whole number", dict: "an object", list: "a list", bool: "true or false",
 }  # fmt: skip
 """What a setting is, for whoever wrote something else."""
+_STORAGE: Final = {"from_snapshot": bool, "max_snapshot_mib": int, "keep_blocks": int}
+"""Settings that are written only where they differ from their defaults: an earlier release does not know them."""
 _LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 
 
@@ -102,6 +105,12 @@ class ServerConfig:
     """Whether an index is kept beside the node: the past by account, row and transaction."""
     index_port: int = 0
     """Where the index listens; 0 takes a free port at every start."""
+    from_snapshot: bool = False
+    """Whether a node without blocks starts from a peer's snapshot, and not from the genesis."""
+    max_snapshot_mib: int = 1_024
+    """The largest snapshot that the node fetches."""
+    keep_blocks: int = 0
+    """The node keeps at least so many of the newest blocks and prunes older ones; 0 keeps all (an archive)."""
 
     def check(self) -> ServerConfig:
         """BadConfiguration, naming the setting."""
@@ -122,6 +131,10 @@ class ServerConfig:
                 raise BadConfiguration(f"peer key {peer.key!r} is not 32 bytes in hexadecimal")
         if self.snapshot_every < 1:
             raise BadConfiguration(f"snapshot_every must be at least 1, not {self.snapshot_every}")
+        if self.keep_blocks < 0:
+            raise BadConfiguration(f"keep_blocks must be 0 (keep all) or more, not {self.keep_blocks}")
+        if self.max_snapshot_mib < 1:
+            raise BadConfiguration(f"max_snapshot_mib must be at least 1, not {self.max_snapshot_mib}")
         if not 0 <= self.degree <= 64 or self.degree == 1:
             raise BadConfiguration(f"degree must be 0, or 2 to 64, not {self.degree}")
         if self.seeds is not None and not self.degree:
@@ -162,6 +175,8 @@ def write_config(config: ServerConfig) -> None:
     }
     if config.index:  # An earlier release does not know these.
         values |= {"index": True, "index_port": config.index_port}
+    defaults = ServerConfig(config.directory, "")
+    values |= {name: getattr(config, name) for name in _STORAGE if getattr(config, name) != getattr(defaults, name)}
     if config.seeds is not None:
         values["seeds"] = [list(seed) for seed in config.seeds]
     path, data = config.directory / CONFIG_FILE, (json.dumps(values, indent=2) + "\n").encode()
@@ -192,6 +207,7 @@ def load_config(directory: Path) -> ServerConfig:
         "trace": bool,
         "index": bool,
         "index_port": int,
+        **_STORAGE,
     }
     if unknown := values.keys() - kinds.keys():
         raise BadConfiguration(f"setting {sorted(unknown)[0]!r} is unknown", where=str(path))
@@ -215,6 +231,7 @@ def load_config(directory: Path) -> ServerConfig:
         values.get("index", defaults.index),
         values.get("index_port", defaults.index_port),
     )
+    config = replace(config, **{name: values[name] for name in _STORAGE if name in values})
     try:
         return config.check()
     except BadConfiguration as error:

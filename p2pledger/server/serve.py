@@ -41,7 +41,9 @@ from p2pledger.server.config import (
 from p2pledger.server.driver import Driver
 from p2pledger.server.index.beside import keep_index
 from p2pledger.server.journal import Journal
+from p2pledger.server.pruning import Pruner, in_background
 from p2pledger.server.readiness import Readiness
+from p2pledger.server.retention import RetainingArchive
 from p2pledger.server.rules_file import watch_rules_file
 from p2pledger.server.running import MakePeer, PeerFace, RunningServer, Stats
 from p2pledger.server.shaper import Shaper
@@ -124,7 +126,8 @@ class _Node:
     keypair: Keypair
     shaper: Shaper
     store: Store
-    archive: StoreArchive
+    archive: RetainingArchive
+    pruner: Pruner
     peer: PeerFace
     snapshots: SnapshotWriter
     addresses: Addresses | None
@@ -146,7 +149,7 @@ class _Node:
                 ready.set()
                 journal.write("info", "ready", (("height", peer.final_height),))
             if self.snapshots.is_due(peer):
-                nursery.start_soon(self.snapshots.write, peer)
+                nursery.start_soon(self.snapshots.write, peer, self._prune)
 
         def send(effect: Send) -> None:
             sessions.send(effect.session, effect.payload, bulk=effect.bulk)
@@ -203,6 +206,7 @@ class _Node:
                 nursery.start_soon(self.addresses.run)
             try:
                 await nursery.start(sessions.run)
+                nursery.start_soon(self._rebuild_turns_when_wanted)
                 sessions.set_peers(self.config.peer_addresses)
                 nursery.start_soon(
                     watch_rules_file, self.config.directory, genesis.network_id, rules_read, journal.write
@@ -219,6 +223,17 @@ class _Node:
                 with trio.CancelScope(shield=True):
                     await sessions.stop()
             nursery.cancel_scope.cancel()
+
+    async def _prune(self) -> None:
+        self.archive.close_snapshots()
+        if self.config.keep_blocks:
+            await in_background(self.pruner.prune, self.store, self.journal)
+
+    async def _rebuild_turns_when_wanted(self) -> None:
+        while True:
+            await self.archive.turns_wanted.wait()
+            self.archive.turns_wanted = trio.Event()
+            await in_background(self.pruner.rebuild_turns, self.store, self.journal)
 
     @property
     def _may_produce(self) -> bool:
@@ -247,7 +262,21 @@ async def _opened(
     journal.write("info", "starting", (*who, ("core", core.description())))
     async with _opened_store(config, genesis, keypair, journal) as store:
         snapshots = Snapshots(config.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
-        archive = StoreArchive(store)
+        snapshots.anchor_height = store.anchor_height
+        archive = RetainingArchive(store, snapshots)
+        pruner = Pruner(config, genesis, store, snapshots, trio.from_thread.check_cancelled)
+        if config.from_snapshot and not store.final_height:
+            from p2pledger.server.state_sync import StateSync  # It loads the client, which other starts do not need.
+
+            await StateSync(config, genesis, keypair, store, snapshots, journal).run()
+        if config.keep_blocks:
+            await in_background(pruner.prune, store, journal)
+            await in_background(store.allow_shrinking, store, journal)
+        if store.is_below_pruned_votes():
+            sentence = (
+                "chain.db is older than the pruned vote log: this node observes. Restart it once it has caught up"
+            )
+            journal.write("warning", "store_note", (("sentence", sentence),))
         addresses = None if config.seeds is None else Addresses(config, journal, bans=genesis.profile == "public")
 
         def recover() -> PeerFace:
@@ -271,9 +300,22 @@ async def _opened(
         tracer = _tracer(config, keypair) if config.trace else None
         try:
             yield _Node(
-                config, journal, clock, genesis, keypair, shaper, store, archive, peer, writer, addresses, tracer
+                config,
+                journal,
+                clock,
+                genesis,
+                keypair,
+                shaper,
+                store,
+                archive,
+                pruner,
+                peer,
+                writer,
+                addresses,
+                tracer,
             )
         finally:
+            archive.close_snapshots(idle_s=0)
             if addresses is not None:
                 addresses.close()
             if tracer is not None:

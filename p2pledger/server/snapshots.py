@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from typing import Final, Self
 
@@ -9,7 +10,7 @@ import trio
 
 from p2pledger.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.node.archive import Recovery
-from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.errors import NodeStopped, PeerFault
 from p2pledger.server.journal import Journal
 from p2pledger.server.running import PeerFace
 from p2pledger.storage.errors import SnapshotFailed
@@ -18,7 +19,7 @@ from p2pledger.storage.store import Store
 
 __all__ = ["SnapshotWriter", "with_snapshot"]
 
-_IMPORTED_STATES: Final = 2
+_IMPORTED_STATES: Final = 3
 """Most snapshots that are tried before everything is executed again."""
 
 
@@ -41,7 +42,10 @@ class SnapshotWriter:
     def is_due(self, peer: PeerFace) -> bool:
         return not self.is_writing and peer.final_height - self.last_height >= self.every
 
-    async def write(self, peer: PeerFace) -> None:
+    async def write(self, peer: PeerFace, afterwards: Callable[[], Awaitable[None]] | None = None) -> None:
+        """No snapshot is written or removed while ``afterwards`` runs."""
+        if self.is_writing:
+            return
         self.is_writing = True
         height, version, block_id = peer.final_height, peer.final_version, peer.status().final_block
         began_s = trio.current_time()
@@ -54,6 +58,8 @@ class SnapshotWriter:
         except SnapshotFailed as error:  # Nothing is lost: the next start replays more.
             self.journal.write("error", error.code, (("sentence", str(error)),))
         self.last_height = height
+        if afterwards is not None:
+            await afterwards()
         self.is_writing = False
 
 
@@ -79,4 +85,11 @@ def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journa
             sentence = "its block is not the final one of its height here"
             journal.write("warning", "snapshot_foreign", (("height", snapshot.height), ("sentence", sentence)))
         at_most = snapshot.height - 1
+    if store.first_height > 1:
+        raise NodeStopped(
+            f"no usable snapshot is left, and this node keeps blocks only from height {store.first_height} on",
+            where=str(snapshots.directory),
+            hint="Put the snapshots back, or delete chain.db (never votes.db) and set from_snapshot in config.json",
+            code="no_snapshot",
+        )
     return recovery

@@ -34,9 +34,19 @@ from p2pledger.storage.tables import (
 )
 from p2pledger.storage.wal import inspect_wal
 
-__all__ = ["FORMAT_VERSION", "Connection", "FileKind", "drop_stray_log", "is_present", "sync_directory"]
+__all__ = [
+    "FORMAT_VERSION",
+    "PRUNED_FORMAT",
+    "Connection",
+    "FileKind",
+    "drop_stray_log",
+    "is_present",
+    "sync_directory",
+]
 
 FORMAT_VERSION: Final = 1
+PRUNED_FORMAT: Final = 2
+"""Of a file that does not begin at the genesis (``pruning.py``)."""
 CHECKPOINT_PAGES: int = 1000
 """The log is copied into the file when it has grown to this (4 MiB). The crash tests set it small."""
 _ROWS: Final = 8
@@ -149,9 +159,9 @@ class Connection:
             raise UnknownFormat(
                 f"{self.kind.name} was not written by p2pledger", why=f"its application id is {application_id:#010x}"
             )
-        if version != FORMAT_VERSION:
+        if version not in (FORMAT_VERSION, PRUNED_FORMAT):
             raise UnknownFormat(
-                f"{self.kind.name} has format version {version}; {FORMAT_VERSION} is known here",
+                f"{self.kind.name} has format version {version}; {FORMAT_VERSION} and {PRUNED_FORMAT} are known here",
                 hint="Use the version of p2pledger that wrote it",
             )
 

@@ -20,6 +20,7 @@ from p2pledger.primitives.records import (
     ForgetRecord,
     ReceiptsRecord,
     Record,
+    TurnRecord,
 )
 from p2pledger.primitives.votes import VoteKind
 from p2pledger.storage.database import Connection
@@ -28,12 +29,15 @@ from p2pledger.storage.tables import (
     BLOCKS,
     CERTIFICATES,
     FINALS,
+    META,
     OPEN_BATCHES,
     OPEN_BLOCKS,
     RECEIPTS,
     Column,
     Table,
+    repeated_name,
     to_u64,
+    turn_name,
 )
 from p2pledger.storage.verify import block_of
 
@@ -85,6 +89,8 @@ class GroupWriter:
                     self._finalise(height, block_id)
                 case ReceiptsRecord(height, block_id, codes):
                     self._receipts.append(RECEIPTS.seal(height, block_id, codes))
+                case TurnRecord(epoch, data):
+                    self._chain.insert(META, [META.seal(turn_name(epoch), data)])
                 case ForgetRecord(batches, below_view):
                     self._flush()
                     self._forget(batches, below_view)
@@ -104,9 +110,16 @@ class GroupWriter:
             written = chain.insert(FINALS, self._finals)
             assert written == len(self._finals), "a final block was there already"
             chain.delete(OPEN_BLOCKS, self._final_blocks)
-            chain.delete(OPEN_BATCHES, self._final_batches)
+            self._close_batches()
         chain.insert(RECEIPTS, self._receipts, replace=True)
         self._clear()
+
+    def _close_batches(self) -> None:
+        """A batch that was not open has been ordered before. Pruning the earlier block must not delete it."""
+        chain = self._chain
+        for digest in self._final_batches:
+            if not chain.delete(OPEN_BATCHES, [digest]):
+                chain.set_meta(repeated_name(digest), b"")
 
     def _insert_new(self, table: Table, rows: list[_Row]) -> list[bytes]:
         """Insert rows led by their key; the keys of those that were not there before."""

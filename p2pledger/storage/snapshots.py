@@ -27,7 +27,7 @@ from typing import IO, Final
 from p2pledger.storage.errors import DamagedStore, SnapshotFailed, UnknownFormat, WrongStore
 from p2pledger.storage.files import sync_directory
 
-__all__ = ["MAX_CHUNK_BYTES", "Snapshot", "Snapshots"]
+__all__ = ["MAX_CHUNK_BYTES", "Snapshot", "Snapshots", "chunk_at"]
 
 MAX_CHUNK_BYTES: Final = 64 * 1024 * 1024
 """A reader allocates no more than this for a length that it finds."""
@@ -36,6 +36,7 @@ _VERSION: Final = 1
 _FORMAT: Final = struct.Struct(">8sI")
 _HEADER: Final = struct.Struct(">8sQ32s32s")
 _CHECKSUM_BYTES: Final = 8
+_CHUNKS_AT: Final = _FORMAT.size + _HEADER.size + 2 * _CHECKSUM_BYTES
 _CHUNK: Final = struct.Struct(">I8s")
 _LENGTH: Final = struct.Struct(">I")
 _COUNT: Final = struct.Struct(">Q")
@@ -89,6 +90,18 @@ def _chunks(file: IO[bytes], path: Path) -> Iterator[bytes]:
         raise _damaged(path, f"it has {count} chunks instead of {expected_count}")
 
 
+def chunk_at(file: IO[bytes], path: Path, cursor: int, *, most_bytes: int) -> tuple[bytes, int]:
+    """The chunk at a cursor (0 for the first; empty at the end), and the next cursor. DamagedStore if none is there."""
+    file.seek(_CHUNKS_AT + cursor)
+    length, expected = _CHUNK.unpack(_read(file, _CHUNK.size, path))
+    if length > most_bytes:
+        raise _damaged(path, f"the chunk at {cursor} claims {length} bytes")
+    data = _read(file, length, path)
+    if data and _checksum(data) != expected:
+        raise _damaged(path, f"the checksum of the chunk at {cursor} does not match")
+    return data, cursor + _CHUNK.size + length
+
+
 @dataclass(frozen=True, slots=True)
 class Snapshot:
     """A snapshot that was read to its end and is whole."""
@@ -103,7 +116,7 @@ class Snapshot:
         """The chunks in the order in which they were written. DamagedStore if the file changed meanwhile."""
         try:
             with self.path.open("rb") as file:
-                file.seek(_FORMAT.size + _HEADER.size + 2 * _CHECKSUM_BYTES)
+                file.seek(_CHUNKS_AT)
                 yield from _chunks(file, self.path)
         except OSError as error:
             raise _damaged(self.path, error.strerror or str(error)) from error
@@ -118,6 +131,17 @@ class Snapshots:
         self.directory = directory
         self._network_id = network_id
         self._keep = keep
+        self.anchor_height = 0
+        """A snapshot that stays whatever its age, because the blocks below it are pruned."""
+
+    def path_of(self, height: int) -> Path:
+        return self.directory / (_name(height) + _SUFFIX)
+
+    def remove_old(self) -> None:
+        """Deletes all but the newest ones and the anchor."""
+        for old in self.paths()[self._keep :]:
+            if not self.anchor_height or old != self.path_of(self.anchor_height):
+                old.unlink()
 
     def paths(self) -> list[Path]:
         """The files, newest first, whole or not."""
@@ -139,7 +163,7 @@ class Snapshots:
 
         SnapshotFailed if the disk does not take it; the older ones then stand as they were.
         """
-        path = self.directory / (_name(height) + _SUFFIX)
+        path = self.path_of(height)
         unfinished = path.with_suffix(_UNFINISHED)
         try:
             self.directory.mkdir(parents=True, exist_ok=True)
@@ -156,8 +180,7 @@ class Snapshots:
                 with suppress(OSError):
                     unfinished.unlink(missing_ok=True)
                 raise
-            for old in self.paths()[self._keep :]:
-                old.unlink()
+            self.remove_old()
         except OSError as error:
             raise SnapshotFailed(
                 f"the snapshot of height {height} cannot be written",

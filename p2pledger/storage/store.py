@@ -44,6 +44,7 @@ from p2pledger.primitives.records import (
     VoteRecord,
 )
 from p2pledger.primitives.votes import VoteKind
+from p2pledger.storage import pruning
 from p2pledger.storage.database import (
     CHAIN,
     VOTES_LOG,
@@ -72,6 +73,7 @@ from p2pledger.storage.tables import (
     damage,
     from_u64,
     to_u64,
+    turn_name,
 )
 from p2pledger.storage.verify import Finding, block_of, findings_of
 
@@ -161,7 +163,14 @@ class Store:
         self._is_closed = False
         self.directory = directory
         self.notes = notes
-        self.may_vote = may_vote
+        self._knows_votes = may_vote
+        self._proved_epoch = 1
+        self.first_height = pruning.number_in(chain, "base") or 1
+        """The oldest final block that is kept."""
+        self.anchor_height = pruning.number_in(chain, "anchor")
+        """The snapshot that stands for the blocks below it; 0 in an archive."""
+        self.joined_height = pruning.number_in(chain, "joined")
+        self.may_vote = may_vote and not self.is_below_pruned_votes()
 
     @classmethod
     def open(cls, directory: Path, *, network_id: bytes, node_key: bytes, name: str, fresh: bool) -> Store:
@@ -364,7 +373,73 @@ class Store:
                 f"this node has voted for {before.hex()}"
             )
 
+    # Pruning
+
+    @contextmanager
+    def _changing(self) -> Iterator[None]:
+        """In turn with commits. After an error of the disk nothing is written any more, as there."""
+        with self._committing:
+            if self._failure is not None:
+                raise StorageFailed("the store failed before", where=str(self.directory), why=str(self._failure))
+            try:
+                yield
+            except StorageFailed as error:
+                self._failure = error
+                raise
+
+    def begin_at(self, height: int, records: Sequence[Record]) -> None:
+        """Make the block of a proved snapshot the first one of a store without final blocks, whole or not at all."""
+        assert not self.final_height, "a snapshot would leave a gap above the stored blocks"
+        with self._changing(), self._chain.transaction():
+            for table in (BATCHES, BLOCKS, OPEN_BATCHES, OPEN_BLOCKS):  # They may be final below the snapshot.
+                self._chain.run(f"DELETE FROM {table.name}")
+            self._writer.write(records)
+            pruning.set_anchor(self._chain, height)
+            self._chain.set_meta("joined", to_u64(height))
+        self.first_height = self.anchor_height = self.joined_height = height
+        self.may_vote = self._knows_votes and not self.is_below_pruned_votes()
+
+    def prune(self, below_height: int, anchor_height: int) -> None:
+        """Delete one slice of the blocks below a height, and their votes. The caller has proved the anchor."""
+        assert below_height <= anchor_height < self.final_height
+        with self._changing():
+            with self._reader.lock:  # Nobody finds a row gone before he can learn that it is pruned.
+                self.first_height, view = pruning.delete_blocks(self._chain, below_height, anchor_height)
+                self.anchor_height = anchor_height
+            pruning.delete_votes(self._votes, view)
+
+    def allow_shrinking(self) -> None:
+        """Let both files give freed space back from here on. The first call rewrites them; no node may run on them."""
+        with self._committing:
+            for file in (self._chain, self._votes):
+                pruning.allow_shrinking(file)
+
+    def is_below_pruned_votes(self) -> bool:
+        """Whether ``chain.db`` was set back to views in which this node no longer knows what it voted."""
+        floor = pruning.number_in(self._votes, "floor")
+        return bool(floor) and self.load().view < floor
+
+    def is_pruned(self, digest: bytes) -> bool:
+        """Whether a block that was deleted here has ordered this batch."""
+        return bool(self.anchor_height and self._reader.row("SELECT 1 FROM pruned_batches WHERE digest = ?", (digest,)))
+
+    def turn(self, epoch: int) -> bytes | None:
+        """The encoded proof of the validators of an epoch."""
+        return self._reader.meta(turn_name(epoch))
+
+    def proved_epoch(self) -> int:
+        """The last epoch up to which no turn is missing."""
+        with self._reader.lock:
+            while self._reader.row("SELECT 1 FROM meta WHERE name = ?", (turn_name(self._proved_epoch + 1),)):
+                self._proved_epoch += 1
+            return self._proved_epoch
+
     # Reading
+
+    @property
+    def final_height(self) -> int:
+        """Of the newest final block that is durable; 0 if there is none."""
+        return int(self._reader.rows("SELECT coalesce(max(height), 0) FROM finals")[0][0])
 
     @contextmanager
     def _one_moment(self) -> Iterator[Connection]:

@@ -41,8 +41,10 @@ __all__ = [
     "Table",
     "damage",
     "from_u64",
+    "repeated_name",
     "row_name",
     "to_u64",
+    "turn_name",
 ]
 
 Column = Any
@@ -62,6 +64,16 @@ def to_u64(number: int) -> bytes:
 def from_u64(column: bytes) -> int:
     """The number in such 8 bytes."""
     return int.from_bytes(column, "big")
+
+
+def turn_name(epoch: int) -> str:
+    """The entry of ``meta`` with the proof of an epoch's validators. Older programs pass over such entries."""
+    return f"turn {epoch:020d}"
+
+
+def repeated_name(digest: bytes) -> str:
+    """The entry of ``meta`` that keeps a batch from being pruned, since two final blocks may order it."""
+    return f"repeated {digest.hex()}"
 
 
 def checksum(table: str, columns: Sequence[Column]) -> bytes:

@@ -1,0 +1,51 @@
+"""What a node knows about how much of the past its disk keeps (docs/storage.md)."""
+
+from __future__ import annotations
+
+from p2pledger.node.archive import Archive
+
+__all__ = ["Retention", "retention_of"]
+
+
+class Retention:
+    """This base is a disk that keeps every block, and neither snapshots nor turns. The server's archive extends it."""
+
+    keeps_turns = False
+
+    @property
+    def first_height(self) -> int:
+        """The oldest block that is kept."""
+        return 1
+
+    @property
+    def joined_height(self) -> int:
+        """The snapshot that the node started from; 0 if it has seen every block."""
+        return 0
+
+    @property
+    def proved_epoch(self) -> int:
+        """The last epoch up to which no turn is missing."""
+        return 1
+
+    def is_pruned(self, digest: bytes) -> bool:
+        """Whether a pruned block has ordered this batch."""
+        return False
+
+    def turn(self, epoch: int) -> bytes | None:
+        """The encoded proof of the validators of an epoch."""
+        return None
+
+    def want_turns(self) -> None:
+        """Somebody needs turns that are missing: they are worth executing old blocks again."""
+
+    def snapshots(self) -> list[tuple[int, int]]:
+        """(height, bytes) of each snapshot, newest first."""
+        return []
+
+    def chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
+        """A chunk of a snapshot and the next cursor; None if there is no such chunk. Any thread may ask."""
+        return None
+
+
+def retention_of(archive: Archive) -> Retention:
+    return archive if isinstance(archive, Retention) else Retention()

@@ -1,0 +1,108 @@
+"""Proves that a store needs no block below a snapshot, its *anchor*. Pruning and ``verify`` both rest on this.
+
+    the genesis  ->  turns  ->  a finalisation  ->  the header above the anchor  ->  the root of the snapshot on disk
+
+Every failure is a PeerFault or DamagedStore that says which link is broken.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain, pairwise
+
+from p2pledger import core
+from p2pledger.ledger.finality import Turn
+from p2pledger.ledger.snapshot import import_chunks
+from p2pledger.ledger.validator_chain import ValidatorChain
+from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.parameters import limits_of
+from p2pledger.primitives.records import CertificateRecord
+from p2pledger.storage.snapshots import Snapshots
+from p2pledger.storage.store import Store
+
+__all__ = [
+    "check_blocks",
+    "check_receipts",
+    "final_block",
+    "headers_to_certificate",
+    "proved_state",
+    "scanned",
+    "stored_turns",
+]
+
+
+def scanned(genesis: Genesis, digest: bytes, data: bytes | None) -> core.Columns:
+    """The batch of a digest."""
+    try:
+        columns = core.scan_batch(data or b"", genesis.network_id, limits_of(genesis.parameters))
+    except core.MalformedBytes:
+        raise PeerFault(f"batch {digest.hex()} is missing or malformed", code="bad_batch") from None
+    if columns.digest != digest:
+        raise PeerFault(f"another batch stands for {digest.hex()}", code="bad_batch")
+    return columns
+
+
+def check_receipts(batches: Sequence[core.Columns], codes: bytes, above: Header) -> None:
+    """That these are the receipts which the next header certifies."""
+    ids = b"".join(batch.ids for batch in batches)
+    if 8 * len(codes) != len(ids) or core.receipts_root(ids, codes) != above.parent_receipts_root:
+        raise PeerFault(f"the receipts of block {above.height - 1} are not the certified ones", code="bad_receipts")
+
+
+def final_block(store: Store, height: int) -> Block:
+    stored = store.block_at(height)
+    if stored is None:
+        raise PeerFault(f"final block {height} is not stored", code="missing_block")
+    return Block.decode(stored.data)
+
+
+def check_blocks(
+    genesis: Genesis, store: Store, first: int, last: int, pause: Callable[[], None] = lambda: None
+) -> None:
+    """That the blocks from ``first`` to ``last`` are linked and have their batches and certified receipts."""
+    blocks = (Block.decode(stored.data) for stored in store.blocks(first, last + 1))
+    for block, above in pairwise(chain(blocks, [None])):
+        if block is None or block.height > last:
+            break
+        batches = [scanned(genesis, digest, store.batch(digest)) for digest in block.digests]
+        if above is not None:
+            if above.header.parent != block.id:
+                raise PeerFault(f"block {above.height} does not follow the block below it", code="broken_chain")
+            receipts = store.receipts(block.height)
+            check_receipts(batches, b"" if receipts is None else receipts.codes, above.header)
+        pause()
+
+
+def stored_turns(store: Store, first: int, last: int) -> Iterator[Turn]:
+    """Those of the epochs from ``first`` to ``last``."""
+    for epoch in range(first, last + 1):
+        data = store.turn(epoch)
+        if data is None:
+            raise PeerFault(f"the proof of the validators of epoch {epoch} is not stored", code="no_turns")
+        yield Turn.decode(data)
+
+
+def headers_to_certificate(store: Store, height: int) -> tuple[tuple[bytes, ...], CertificateRecord]:
+    """The headers from a height up to the first block that has a finalisation, and that finalisation."""
+    headers = []
+    for stored in store.blocks(height, store.final_height):
+        headers.append(Block.decode(stored.data).header.encode())
+        if stored.certificate is not None:
+            return tuple(headers), stored.certificate
+    raise PeerFault(f"no finalisation from height {height} on is stored", code="no_certificate")
+
+
+def proved_state(store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None) -> core.Version:
+    """The state in the snapshot of a height, read from the disk. ``validators`` is None where nobody certifies."""
+    above = final_block(store, height + 1).header
+    if validators is not None:
+        headers, certificate = headers_to_certificate(store, height + 1)
+        for turn in stored_turns(store, validators.epoch + 1, certificate.epoch):
+            validators.add(turn)
+        validators.check(headers, certificate.data)
+    snapshot = snapshots.check(snapshots.path_of(height))
+    if (snapshot.block_id, snapshot.state_root) != (above.parent, above.parent_state_root):
+        raise PeerFault(f"snapshot {height} is not the state that block {above.height} names", code="wrong_root")
+    return import_chunks(snapshot.rows(), root=above.parent_state_root)

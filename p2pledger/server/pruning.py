@@ -1,0 +1,134 @@
+"""Pruning: first the proof that the node can do without the old blocks (``anchor.py``), then their deletion.
+
+A node prunes when it starts and after each snapshot. The work runs in a thread and lets go of the disk between slices.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import closing
+from typing import Final
+
+import trio
+
+from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.finality import turn_of
+from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.ledger.transition import execute_block
+from p2pledger.ledger.validator_chain import ValidatorChain
+from p2pledger.node.engines import PAST_BLOCKS
+from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.errors import P2PLedgerError, PeerFault
+from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.records import TurnRecord
+from p2pledger.primitives.votes import Certificate
+from p2pledger.server.anchor import check_blocks, final_block, proved_state, scanned
+from p2pledger.server.config import INDEX_FOLDER, ServerConfig
+from p2pledger.server.journal import Journal
+from p2pledger.storage.database import translated
+from p2pledger.storage.errors import DamagedStore, StorageFailed
+from p2pledger.storage.index_reader import IndexReader
+from p2pledger.storage.snapshots import Snapshots
+from p2pledger.storage.store import Store
+
+__all__ = ["Pruner", "in_background"]
+
+_BETWEEN_SLICES_S: Final = 0.005
+
+
+class Pruner:
+    """For one open store. ``pause`` is called between small steps, and may raise to end the work."""
+
+    def __init__(
+        self,
+        config: ServerConfig,
+        genesis: Genesis,
+        store: Store,
+        snapshots: Snapshots,
+        pause: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._config, self._genesis, self._store, self._snapshots = config, genesis, store, snapshots
+        self._pause = pause
+        self._validators = ValidatorChain(genesis) if genesis.engine == "simplex" else None
+        self._has_rebuilt = False
+
+    def prune(self) -> int:
+        """Delete what ``keep_blocks`` and the snapshots allow; how many blocks that were.
+
+        P2PLedgerError ``pruning_refused`` where the proof fails. Then nothing is deleted.
+        """
+        store, keep = self._store, self._config.keep_blocks
+        if not keep:
+            return 0
+        first, final = store.first_height, store.final_height
+        wanted = final + 1 - (keep if self._validators is not None else max(keep, PAST_BLOCKS + 1))
+        highest = min(final - 1, self._indexed_height(final))
+        anchor = max((height for height in self._snapshots.heights() if height <= highest), default=0)
+        below = min(wanted, anchor)
+        if below <= first:
+            return 0
+        try:
+            self.rebuild_turns()
+            proved_state(store, self._snapshots, anchor, self._validators)
+            check_blocks(self._genesis, store, anchor, final, self._pause)
+        except (PeerFault, DamagedStore) as error:
+            raise P2PLedgerError(
+                f"nothing is pruned, since the snapshot of height {anchor} cannot replace the blocks below it",
+                why=str(error),
+                code="pruning_refused",
+            ) from None
+        try:
+            while store.first_height < below:
+                store.prune(below, anchor)
+                self._pause()
+                time.sleep(_BETWEEN_SLICES_S)  # Locks are not fair: a vote that waits must get its turn.
+        finally:
+            self._snapshots.anchor_height = store.anchor_height
+        with translated(str(self._snapshots.directory)):
+            self._snapshots.remove_old()
+        return below - first
+
+    def _indexed_height(self, final: int) -> int:
+        """An index executes blocks again from a snapshot at or below its height, so the anchor must not pass that."""
+        if not self._config.index:
+            return final
+        try:
+            with closing(IndexReader(self._config.directory / INDEX_FOLDER, self._genesis.network_id)) as index:
+                return index.height
+        except (StorageFailed, DamagedStore):
+            return 0
+
+    def rebuild_turns(self) -> None:
+        """Execute an archive's blocks again for the turns that it lacks: older programs did not record them."""
+        store, genesis = self._store, self._genesis
+        if self._has_rebuilt or store.first_height > 1 or not store.final_height:
+            return
+        epoch = final_block(store, store.final_height).header.epoch
+        if store.proved_epoch() >= epoch:
+            return
+        self._has_rebuilt = True
+        state, spec = genesis_state(genesis), Chainspec.of(genesis)
+        for stored in store.blocks(1, store.final_height):
+            block = Block.decode(stored.data)
+            header = block.header
+            if header.parent_state_root != state.root():
+                raise PeerFault(f"block {block.height} does not follow from those below it", code="foreign_state_root")
+            if header.epoch and stored.certificate is not None and store.turn(header.epoch + 1) is None:
+                turn = turn_of(state, [header], Certificate.decode(stored.certificate.data))
+                store.commit([TurnRecord(header.epoch + 1, turn.encode())])
+            if store.proved_epoch() > epoch:
+                return
+            batches = [scanned(genesis, digest, store.batch(digest)) for digest in block.digests]
+            state = execute_block(state, batches, header=header, spec=spec).version
+            self._pause()
+
+
+async def in_background(work: Callable[[], int | None], store: Store, journal: Journal) -> None:
+    """Run a job of a ``Pruner`` in a thread and log what came of it. The node goes on in any case."""
+    try:
+        if blocks := await trio.to_thread.run_sync(work):
+            heights = (("first_height", store.first_height), ("anchor_height", store.anchor_height))
+            journal.write("info", "pruned", (("blocks", blocks), *heights))
+    except P2PLedgerError as error:
+        journal.write("error", error.code, (("sentence", str(error)),))

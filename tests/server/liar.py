@@ -1,0 +1,37 @@
+"""A real node that changes its answers to one kind of query."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+from p2pledger.network.effects import Effect, Event, Received
+from p2pledger.network.peer import Peer
+from p2pledger.network.session import PeerSession
+from p2pledger.primitives.messages import Answer, Message, Query, decode_message
+from p2pledger.server.running import MakePeer
+
+
+def flipped(data: bytes) -> bytes:
+    return data and data[:-1] + bytes([data[-1] ^ 1])
+
+
+def lying(kind: str, lie: Callable[..., tuple[Any, ...]]) -> MakePeer:
+    """``lie`` gets the values of the true answer."""
+    asked: set[tuple[int, int]] = set()
+
+    class Liar(Peer):
+        def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]:
+            if isinstance(event, Received):
+                query = decode_message(event.payload)
+                if isinstance(query, Query) and query.kind == kind:
+                    asked.add((event.session, query.request))
+            return super().step(event, now_ms, more=more)
+
+        def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None:
+            if isinstance(message, Answer) and not message.code and (session.number, message.request) in asked:
+                message = replace(message, result=lie(*message.result))
+            super().send(session, message, bulk=bulk)
+
+    return lambda genesis, key, name, archive, recovery: Liar(
+        genesis, key, name=name, archive=archive, recovery=recovery
+    )
