@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from p2pledger.api.drafts import Draft
     from p2pledger.api.events import Changed, Event, Moved
     from p2pledger.api.ledger import Ledger
+    from p2pledger.api.posted import PostedDraft
     from p2pledger.cluster.connecting import connect
     from p2pledger.cluster.local import Cluster
     from p2pledger.primitives.genesis import Genesis
@@ -52,6 +53,7 @@ __all__ = [
     "Moved",
     "Open",
     "Outcome",
+    "PostedDraft",
     "Reason",
     "Redeem",
     "Refused",
@@ -75,6 +77,7 @@ _HOMES = {
     "Cluster": "p2pledger.cluster.local",
     "Define": _TRANSACTIONS,
     "Draft": "p2pledger.api.drafts",
+    "PostedDraft": "p2pledger.api.posted",
     "Event": "p2pledger.api.events",
     "Genesis": "p2pledger.primitives.genesis",
     "Issue": _TRANSACTIONS,

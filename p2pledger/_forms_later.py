@@ -16,6 +16,32 @@ LATER_FORMS: dict[int, tuple[int, tuple[Shape, ...]]] = {
         ("number", 0, 18446744073709551615),
         ("list", 1, 1024, True, ("record", ("bytes", 32, 32), ("bytes", 64, 64))),
     )),
+    26: (4, (
+        ("bytes", 32, 32),
+        ("list", 0, 8, True, ("bytes", 32, 32)),
+        ("number", 0, 8),
+        ("number", 1, 2160),
+        ("switch",),
+    )),
+    27: (4, (
+        ("bytes", 32, 32),
+        ("list", 1, 8, True, ("bytes", 32, 32)),
+        ("policy",),
+        ("switch",),
+    )),
+    28: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 32, 32),
+        ("bytes", 32, 32),
+        ("policy",),
+        ("bytes", 32, 32),
+        ("number", 72, 2160),
+    )),
+    29: (4, (
+        ("bytes", 32, 32),
+        ("number", 0, 18446744073709551615),
+        ("list", 1, 8, True, ("bytes", 32, 32)),
+    )),
     32: (4, (
         ("bytes", 32, 32),
         ("bytes", 32, 32),
@@ -23,6 +49,25 @@ LATER_FORMS: dict[int, tuple[int, tuple[Shape, ...]]] = {
         ("text", 0, 20),
         ("text", 2, 2),
         ("list", 1, 10, True, ("number", 0, 10)),
+    )),
+    45: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 16, 16),
+        ("list", 1, 32, False, ("bytes", 1, 32768)),
+        ("number", 0, 18446744073709551615),
+    )),
+    46: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 32, 32),
+    )),
+    47: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 32, 32),
+    )),
+    48: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 32, 32),
+        ("text", 0, 200),
     )),
     60: (4, (
         ("bytes", 32, 32),

@@ -113,6 +113,12 @@ class Ledger(_Awaited[api.Ledger]):
     draft_of = _awaits(api.Ledger.draft_of)
     sign = _awaits(api.Ledger.sign)
     submit = _awaits(api.Ledger.submit)
+    post = _awaits(api.Ledger.post)
+    drafts = _awaits(api.Ledger.drafts)
+    posted = _awaits(api.Ledger.posted)
+    sign_posted = _awaits(api.Ledger.sign_posted)
+    decline = _awaits(api.Ledger.decline)
+    recovery = _awaits(api.Ledger.recovery)
     holdings = _awaits(api.Ledger.holdings)
     names = _awaits(api.Ledger.names)
 

@@ -136,6 +136,12 @@ class Ledger(Blocking[api.Ledger]):
     draft_of = _waits(api.Ledger.draft_of)
     sign = _waits(api.Ledger.sign)
     submit = _waits(api.Ledger.submit)
+    post = _waits(api.Ledger.post)
+    drafts = _waits(api.Ledger.drafts)
+    posted = _waits(api.Ledger.posted)
+    sign_posted = _waits(api.Ledger.sign_posted)
+    decline = _waits(api.Ledger.decline)
+    recovery = _waits(api.Ledger.recovery)
     holdings = _waits(api.Ledger.holdings)
     names = _waits(api.Ledger.names)
 

@@ -29,10 +29,10 @@ from p2pledger.primitives.hashing import DRAFT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.shown import html_table, visible
-from p2pledger.primitives.transactions import Transaction
+from p2pledger.primitives.transactions import Operation, Transaction
 from p2pledger.storage.files import write_durably
 
-__all__ = ["MAX_DRAFT_BYTES", "Draft"]
+__all__ = ["MAX_DRAFT_BYTES", "Draft", "aligned", "operation_rows"]
 
 MAX_DRAFT_BYTES: Final = 262_144
 _HEAD: Final = b"p2pledger draft\n"
@@ -93,7 +93,12 @@ class Draft:
             raise InvalidInput("the draft belongs to another network", why=why, code="wrong_network")
         if height >= body.valid_until:
             why = f"it was valid until height {body.valid_until:,}, and this is {height:,}"
-            raise InvalidInput("the draft has expired", why=why, hint="Make a new one", code="expired")
+            raise InvalidInput(
+                "the draft has expired",
+                why=why,
+                hint="Make a new one; one that is posted on the ledger has a deadline in hours",
+                code="expired",
+            )
         return self
 
     def sign(self, *keypairs: Keypair) -> Draft:
@@ -127,9 +132,7 @@ class Draft:
 
     def text(self) -> str:
         """What is to be signed, by whom, until when."""
-        rows = self.rows()
-        width = max(len(what) for what, _ in rows)
-        return "\n".join([f"{what:<{width}}  {said}".rstrip() for what, said in rows])
+        return aligned(self.rows())
 
     def __str__(self) -> str:
         return self.text()
@@ -142,9 +145,7 @@ class Draft:
         body = self.transaction
         rows = [("transaction", self.id.hex()), ("valid until", f"height {body.valid_until:,}")]
         rows.append(("fee", f"at most {body.max_fee:,}, paid by {self._name(body.fee_payer)}"))
-        for number, operation in enumerate(body.operations, start=1):
-            rows.append((f"{number}. {operation_name(type(operation))}", ""))
-            rows += [(f"   {field}", said) for field, said in _said(operation_plain(operation, self.names))]
+        rows += operation_rows(body.operations, self.names)
         signed = [self._name(account) for account, policy in self.asked.items() if self._has(policy)]
         return [*rows, ("signed by", ", ".join(signed) or "nobody"), ("missing", ", ".join(self.missing) or "nobody")]
 
@@ -202,6 +203,21 @@ class Draft:
         except InvalidInput as error:
             error.where = str(path)
             raise
+
+
+def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[str, str]]:
+    """Each operation and each of its fields: what it is, and what it says."""
+    rows = []
+    for number, operation in enumerate(operations, start=1):
+        rows.append((f"{number}. {operation_name(type(operation))}", ""))
+        rows += [(f"   {field}", said) for field, said in _said(operation_plain(operation, names))]
+    return rows
+
+
+def aligned(rows: list[tuple[str, str]]) -> str:
+    """Such pairs in two columns."""
+    width = max(len(what) for what, _ in rows)
+    return "\n".join([f"{what:<{width}}  {said}".rstrip() for what, said in rows])
 
 
 def _limited(data: bytes) -> bytes:

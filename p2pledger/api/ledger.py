@@ -17,6 +17,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from datetime import timedelta
 from decimal import Decimal
 from typing import Any, Final, TypeVar
 
@@ -27,13 +28,16 @@ from p2pledger.api.client import Client, ConnectionLost, Outcome, TimedOut
 from p2pledger.api.drafts import Draft
 from p2pledger.api.events import Events
 from p2pledger.api.market import Market
+from p2pledger.api.posted import PostedDraft, PostedDrafts
 from p2pledger.api.references import INSTRUCTION, instruction_meant
+from p2pledger.api.signing import keys_for
 from p2pledger.api.zones import with_offsets
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.field_texts import Names, field_value
-from p2pledger.primitives.fields import Account
+from p2pledger.primitives.fields import Account, Reference
 from p2pledger.primitives.forms_text import operation_of
+from p2pledger.primitives.key_statements import Recovery
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import Policy
@@ -62,9 +66,13 @@ class Holdings(dict[str, Decimal]):
 
 
 class Ledger:
-    """``keypairs``: the keys that sign here. Any number of tasks of one Trio run may use it at the same time."""
+    """``keypairs``: the keys that sign here. Any number of tasks of one Trio run may use it at the same time.
 
-    def __init__(self, client: Client, keypairs: Iterable[Keypair]) -> None:
+    ``ahead_ms`` tells how far the clocks of a test cluster were advanced, for deadlines.
+    """
+
+    def __init__(self, client: Client, keypairs: Iterable[Keypair], ahead_ms: Callable[[], int] | None = None) -> None:
+        self._ahead_ms = ahead_ms or (lambda: 0)
         self.client = client
         self._keypairs = tuple(keypairs)
         self._names: Names | None = None
@@ -165,6 +173,56 @@ class Ledger:
         [outcome] = await self.client.submit_and_wait([draft.signed], timeout_s=timeout_s)
         return outcome
 
+    @checked
+    async def post(
+        self, draft: Draft, *, by: str, deadline: str | timedelta = "24h", sign: bool = True, timeout_s: float = 60.0
+    ) -> PostedDraft:
+        """Puts an unsigned draft on the ledger. With ``sign``, ``by`` signs it if it asks this account and others.
+
+        ``deadline``: a span (``30m``, ``8h``, ``3d``) or a time with its offset. Posting a draft again returns the
+        first one while that is open or executed. Raises ``Refused`` if the ledger refuses it.
+        """
+        drafts, account = await self._posted(by, timeout_s)
+        now_ms = time.time_ns() // 1_000_000 + self._ahead_ms()
+        return await drafts.post(draft, account, deadline, now_ms, sign=sign)
+
+    @checked
+    async def drafts(self, who: str, *, ended: bool = False) -> list[PostedDraft]:
+        """The open drafts that a party has posted or is asked to sign; with ``ended`` also the others."""
+        drafts, account = await self._posted(who)
+        return await self._answered(lambda: drafts.of(account, ended=ended))
+
+    @checked
+    async def posted(self, draft: str | bytes) -> PostedDraft:
+        """The draft on the ledger that has this ``id``."""
+        drafts = PostedDrafts(self.client, (), await self._names_again(fresh=True))
+        return await self._answered(lambda: drafts.get(_draft_id(draft)))
+
+    @checked
+    async def sign_posted(self, draft: str | bytes, *, by: str, timeout_s: float = 60.0) -> PostedDraft:
+        """Signs the posted draft of this ``id``. The last signature executes it; signing again does nothing.
+
+        Raises ``Refused`` if the ledger refuses its operations. The draft then stays open, without this signature.
+        """
+        drafts, account = await self._posted(by, timeout_s)
+        return await drafts.sign(_draft_id(draft), account)
+
+    @checked
+    async def decline(self, draft: str | bytes, *, by: str, reason: str = "", timeout_s: float = 60.0) -> PostedDraft:
+        """Ends the posted draft of this ``id`` for everybody. Raises ``Refused`` if it is executed or expired."""
+        drafts, account = await self._posted(by, timeout_s)
+        return await drafts.decline(_draft_id(draft), account, reason)
+
+    async def _posted(self, who: str, timeout_s: float = 60.0) -> tuple[PostedDrafts, bytes]:
+        names = await self._answered(lambda: self.names(fresh=True), timeout_s)
+        return PostedDrafts(self.client, self._keypairs, names, timeout_s), field_value(Account("account"), who, names)
+
+    @checked
+    async def recovery(self, who: str) -> Recovery:
+        """The keys of an account, its guardians, and its latest recovery."""
+        account = field_value(Account("account"), who, await self._names_again(fresh=True))
+        return (await self._answered(lambda: self.client.recovery(account))).statement
+
     async def _made(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[Operation]:
         spoken: list[tuple[str, Mapping[str, Written]]] = []
         if not operations:
@@ -242,6 +300,10 @@ class Ledger:
             self._names_since = self.client.times_restored
             self._names = Names(await named_accounts(self.client), await all_decimals(self.client))
         return self._names
+
+
+def _draft_id(given: str | bytes) -> bytes:
+    return bytes(field_value(Reference("draft"), given, Names()))
 
 
 def _legs(fields: Mapping[str, Written]) -> list[tuple[str, Mapping[str, Written]]]:
@@ -325,20 +387,7 @@ async def signed_by(
 ) -> tuple[bytes, list[Keypair]]:
     """Who pays for operations, and those keys that have to sign. InvalidInput ``no_key`` where one is missing."""
     accounts = await _signers(client, operations)
-    by_public = {keypair.public_key: keypair for keypair in keypairs}
-    signing: dict[bytes, Keypair] = {}
-    for account in accounts:
-        threshold, policy, _ = (await client.party(account)).policy
-        held = {key: weight for key, weight in policy if key in by_public}
-        if sum(held.values()) < threshold:
-            name = names.name_of(account) or account.hex()
-            raise InvalidInput(
-                f"{name} has to sign, and its keys are not here",
-                hint="Give its keys, too, or make a draft for it to sign",
-                code="no_key",
-            )
-        signing.update({key: by_public[key] for key in held})
-    return accounts[0], list(signing.values())
+    return accounts[0], await keys_for(client, accounts, keypairs, names)
 
 
 async def _signers(client: Client, operations: Sequence[Operation], *, may_be_none: bool = False) -> tuple[bytes, ...]:

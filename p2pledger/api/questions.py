@@ -38,6 +38,7 @@ from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.field_types import Account, AssetName, Digest, Reference
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.history import IndexAnswer
+from p2pledger.primitives.key_statements import DraftLine, DraftList, Recovery
 from p2pledger.primitives.messages import Answer, Query
 from p2pledger.primitives.netting_statements import CycleLegs, CycleNets, Losses, NettingMarket
 from p2pledger.primitives.repo_statements import Repos
@@ -409,6 +410,21 @@ class Questions(Connection):
     async def penalties(self, party: Account, *, after: bytes = b"") -> Viewed[Penalties]:
         """The penalties that a party pays or gets, and those on trades that it instructed, a page of up to 1,000."""
         return await self.view(Penalties, "penalties", party, after)
+
+    @checked
+    async def posted_draft(self, draft: Digest) -> Viewed[DraftLine]:
+        """A draft on the ledger, with who has signed it and who is missing."""
+        return await self.view(DraftLine, "posted_draft", draft)
+
+    @checked
+    async def posted_drafts(self, party: Account, *, after: bytes = b"") -> Viewed[DraftList]:
+        """A page of the drafts that a party has posted or is asked to sign."""
+        return await self.view(DraftList, "posted_drafts", party, after)
+
+    @checked
+    async def recovery(self, account: Account) -> Viewed[Recovery]:
+        """The keys of an account, its guardians, and its latest recovery."""
+        return await self.view(Recovery, "recovery", account)
 
     @checked
     async def shortages(self, operations: Sequence[bytes]) -> Viewed[Shortages]:

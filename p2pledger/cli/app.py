@@ -36,6 +36,7 @@ from p2pledger.cli import (
     positions,
     proof,
     readers,
+    recovery,
     repo,
     reports,
     rules,
@@ -137,6 +138,7 @@ app.add_typer(fork.app, name="fork", rich_help_panel=Heading.PROVE)
 app.add_typer(web.app, name="web", rich_help_panel=Heading.START)
 
 app.add_typer(keys.app, name="keys", rich_help_panel=Heading.GOVERN)
+app.add_typer(recovery.app, name="recovery", rich_help_panel=Heading.GOVERN)
 app.add_typer(validators.app, name="validators", rich_help_panel=Heading.GOVERN)
 app.add_typer(rules.app, name="rules", rich_help_panel=Heading.GOVERN)
 app.add_typer(readers.app, name="readers", rich_help_panel=Heading.GOVERN)

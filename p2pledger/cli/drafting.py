@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.forms import Operation
     from p2pledger.primitives.forms_text import Names
 
-__all__ = ["DraftOption", "tell_draft", "write_draft"]
+__all__ = ["DraftOption", "operations_plain", "print_term_sheets", "tell_draft", "write_draft"]
 
 DraftOption = Annotated[
     Path | None, typer.Option("--draft", metavar="FILE", help="Send nothing: write a draft that others can sign.")
@@ -36,25 +36,35 @@ async def write_draft(
 
 def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
     """What it says, and what comes next."""
-    from p2pledger.cli.contract import sheet_text
-    from p2pledger.contracts.terms import Terms
-    from p2pledger.primitives.forms import operation_name
-    from p2pledger.primitives.forms_text import operation_plain
-    from p2pledger.primitives.market.actions import ServiceBond
-    from p2pledger.primitives.market.contracts import AgreeContract
-
+    body = draft.transaction
     if as_json:
-        body = draft.transaction
-        operations = [
-            {"operation": operation_name(type(one)), "fields": operation_plain(one, draft.names)}
-            for one in body.operations
-        ]
+        operations = operations_plain(body.operations, draft.names)
         told = {"id": draft.id.hex(), "network": body.network_id.hex(), "valid_until": body.valid_until}
         emit("p2pledger.draft/1", {**told, "operations": operations, "missing": list(draft.missing)})
         return
     print(draft.text())
-    for one in draft.transaction.operations:
-        if isinstance(one, AgreeContract | ServiceBond):  # Nobody reads its terms in hexadecimal.
-            print(f"\n{sheet_text(Terms.decode(one.terms))}\n")
+    print_term_sheets(body.operations)
     left = f"sign {path} {draft.missing[0]}" if draft.missing else f"send {path}"
     say(f"next: p2pledger draft {left}")
+    if len(draft.missing) > 1 and not draft.signatures:
+        say(f"  or: p2pledger draft post {path} --by {draft.missing[0]}")
+
+
+def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict[str, Any]]:
+    """Operations for JSON."""
+    from p2pledger.primitives.forms import operation_name
+    from p2pledger.primitives.forms_text import operation_plain
+
+    return [{"operation": operation_name(type(one)), "fields": operation_plain(one, names)} for one in operations]
+
+
+def print_term_sheets(operations: Sequence[Operation]) -> None:
+    """The terms of the contracts among operations: nobody reads them in hexadecimal."""
+    from p2pledger.cli.contract import sheet_text
+    from p2pledger.contracts.terms import Terms
+    from p2pledger.primitives.market.actions import ServiceBond
+    from p2pledger.primitives.market.contracts import AgreeContract
+
+    for one in operations:
+        if isinstance(one, AgreeContract | ServiceBond):
+            print(f"\n{sheet_text(Terms.decode(one.terms))}\n")

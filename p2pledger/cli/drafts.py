@@ -1,4 +1,4 @@
-"""p2pledger draft: transactions that others have to sign, too, as files that go round."""
+"""p2pledger draft: transactions that others have to sign, too, as files or on the ledger (``posted.py``)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.drafting import tell_draft
+from p2pledger.cli import posted
+from p2pledger.cli.drafting import DraftOption, tell_draft
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.sending import TimeoutOption, ended
@@ -22,12 +23,17 @@ __all__ = ["app"]
 app = typer.Typer(help="Let others sign a transaction, too.", no_args_is_help=True)
 
 FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The draft.")]
+DraftArgument = Annotated[Path, typer.Argument(metavar="FILE", help="A draft's file, or its ID on the ledger.")]
+
+app.command()(posted.post)
+app.command("list")(posted.listed)
+app.command()(posted.decline)
 
 
 @app.command()
 @command
 def show(
-    file: FileArgument,
+    file: DraftArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -37,32 +43,41 @@ def show(
     \b
     Example: p2pledger draft show trade.draft
     """
-    tell_draft(_known(file, directory, node), file, as_json=as_json)
+    if identifier := posted.identifier_in(file):
+        posted.show_posted(identifier, directory, node, as_json)
+    else:
+        tell_draft(_known(file, directory, node), file, as_json=as_json)
 
 
 @app.command()
 @command
 def sign(
-    file: FileArgument,
+    file: DraftArgument,
     who: Annotated[
         list[str] | None, typer.Argument(metavar="WHO", help="Members who sign; their keys are in the directory.")
     ] = None,
-    key: Annotated[
-        list[Path] | None, typer.Option("--key", metavar="FILE", help="A key file; may be repeated.")
-    ] = None,
+    key: posted.KeyOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
+    timeout: TimeoutOption = 60.0,
+    to_file: DraftOption = None,
 ) -> None:
-    """Sign a draft, in its file, and tell what was signed.
+    """Sign a draft, in its file or on the ledger. On the ledger the last signature executes it.
 
     \b
     Examples: p2pledger draft sign trade.draft broker-2
               p2pledger draft sign trade.draft --key broker-2.json
+              p2pledger draft sign ID broker-2
     """
     from p2pledger.cluster.keyfiles import KeyFile
     from p2pledger.primitives.errors import InvalidInput
 
+    if identifier := posted.identifier_in(file):
+        posted.sign_posted(identifier, who or (), key, directory, node, timeout, as_json, to_file)
+        return
+    if to_file:
+        raise InvalidInput("--draft is for drafts on the ledger", hint="A file is signed in place", code="usage")
     draft = _known(file, directory, node)
     files = [*(directory / "keys" / f"{name}.json" for name in who or ()), *(key or ())]
     if not files:

@@ -87,6 +87,8 @@ _NEXT = {
     "short_reserves": "It waits its turn, or its payer cancels it; 'p2pledger money supply' shows the reserves",
     "not_in_force": "'p2pledger rules show' tells which rules are in force; a quorum activates later ones",
     "order_stops": "'p2pledger orders list' shows the orders; whoever is under one may appeal",
+    "last_signature": "'p2pledger draft sign ID WHO' signs and executes it",
+    "bad_recovery": "'p2pledger recovery show' tells who the guardians are and what is pending",
     "second_approver": "Name two parties of role regulator, who both sign",
 }
 """Advice about refusals for which there is an answer; for the others it is in the operation's own rule."""

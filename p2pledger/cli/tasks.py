@@ -61,6 +61,10 @@ def tasks(
     )
     if any(line.what == "cover" for line in lines):
         say("what is not there in time is tried again on each business day, until the day that is named")
+    if any(line.what == "sign_draft" for line in lines):
+        say("'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it")
+    if any(line.what == "check_recovery" for line in lines):
+        say("'p2pledger recovery show ID' shows the new keys or guardians")
     if any(line.what == "affirm" for line in lines):
         say("'p2pledger instruction show ID' shows the legs and the digest that 'p2pledger market affirm --legs' takes")
     say(f"{counted(len(lines), 'task')} for {who} at height {answer.height}, {time_text(answer.statement.time_ms)}")

@@ -175,6 +175,8 @@ def _authority_text(authority: Authority) -> str:
     roles = f" ({', '.join(authority.roles)})" if authority.roles else ""
     keys = ", ".join(key.hex()[:8] for key in authority.keys) or "none"
     weight = f"weight {authority.weight} of {authority.threshold} needed"
+    if authority.draft:
+        return f"{authority.who}{roles}: by its signature on draft {authority.draft.hex()}"
     short = ", NOT ENOUGH" if authority.weight < authority.threshold else ""
     return f"{authority.who}{roles}: keys {keys}, {weight} by policy version {authority.policy_version}{short}"
 

@@ -479,7 +479,7 @@ class Cluster:
 
     async def ledger(self, member: str = "", node: str = "") -> Ledger:
         """The same with names, texts and decimal numbers; everybody's keys sign."""
-        return Ledger(await self.client(member, node), self.consortium.member_keys.values())
+        return Ledger(await self.client(member, node), self.consortium.member_keys.values(), lambda: self.ahead_ms)
 
     @staticmethod
     async def _hold(

@@ -124,6 +124,8 @@ class Table(IntEnum):
     REPOS = 50, 81
     CREDIT = 51, 81
     FAILS = 52, 81
+    DRAFTS = 55, 81
+    RECOVERY = 56, 81
 
 
 KEY_WIDTHS: Final[Mapping[int, int]] = MappingProxyType({table: table.key_width for table in Table})

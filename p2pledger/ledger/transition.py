@@ -6,7 +6,7 @@ happen to a transaction is said in ``_execute_one``, rule by rule as in docs/pro
     1. it is valid neither for a height that has passed nor for one too far ahead,
     2. it was not executed before,
     3. the fee is not above what the payer allows,
-    4. everybody has signed who must, judged on the state before it,
+    4. everybody has signed who must, here or on a posted draft, judged on the state before it,
     5. the payer has the fee;                                             up to here a refusal leaves no trace,
     6. all of its operations succeed, or none does;                       from here on it is remembered, and paid for.
 
@@ -38,6 +38,7 @@ from p2pledger.ledger import elections
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.market.dealings.agenda import NOTHING_DUE, DueDone, run_due
+from p2pledger.ledger.market.dealings.drafts import signed_before
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.receipts import Receipt
@@ -47,6 +48,7 @@ from p2pledger.ledger.tables import Account, Issued, ReplayRow, Table, engine_ke
 from p2pledger.primitives.blocks import Header
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
@@ -312,10 +314,14 @@ def _judge_authority(books: Books, signed: SignedTransaction) -> tuple[Reason, i
         _require_authority(books, signed.transaction.fee_payer, signed.signers)
     except Refused as refusal:
         return refusal.reason, WHOLE_TRANSACTION, refusal.rule
+    by_draft: tuple[bytes, ...] = ()
     for index, operation in enumerate(signed.transaction.operations):
         try:
             for account in RULES[type(operation)].must_sign(books, operation):
-                _require_authority(books, account, signed.signers)
+                if account not in by_draft:
+                    _require_authority(books, account, signed.signers)
+            if type(operation) is ExecuteDraft:
+                by_draft = signed_before(books, signed.transaction.operations, index, operation.draft)
         except Refused as refusal:
             return refusal.reason, index, refusal.rule
     return Reason.OK, 0, ""

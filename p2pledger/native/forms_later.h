@@ -22,6 +22,43 @@ static const struct field FORM_15[] = {
             {FIELD_BYTES, 0, 64, 64},
 };
 
+/* set_recovery */
+static const struct field FORM_26[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_ASCENDING_LIST, 1, 0, 8},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 8},
+    {FIELD_NUMBER, 0, 1, 2160},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+
+/* start_recovery */
+static const struct field FORM_27[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_ASCENDING_LIST, 1, 1, 8},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_POLICY, 0, 0, 0},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+
+/* order_recovery */
+static const struct field FORM_28[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_POLICY, 0, 0, 0},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 72, 2160},
+};
+
+/* cancel_recovery */
+static const struct field FORM_29[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_ASCENDING_LIST, 1, 1, 8},
+        {FIELD_BYTES, 0, 32, 32},
+};
+
 /* register_party */
 static const struct field GROWN_32[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -31,6 +68,34 @@ static const struct field GROWN_32[] = {
     {FIELD_TEXT, 0, 2, 2},
     {FIELD_ASCENDING_LIST, 1, 1, 10},
         {FIELD_NUMBER, 0, 0, 10},
+};
+
+/* post_draft */
+static const struct field FORM_45[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_LIST, 1, 1, 32},
+        {FIELD_BYTES, 0, 1, 32768},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+
+/* sign_draft */
+static const struct field FORM_46[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+
+/* execute_draft */
+static const struct field FORM_47[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+
+/* decline_draft */
+static const struct field FORM_48[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 0, 200},
 };
 
 /* set_calendar */
@@ -467,7 +532,15 @@ static const struct later_form LATER_FORMS[] = {
     [0] = {0, {NULL, 0}},
     [6] = {4, {GROWN_6, 5}},
     [15] = {3, {FORM_15, 3}},
+    [26] = {4, {FORM_26, 5}},
+    [27] = {4, {FORM_27, 4}},
+    [28] = {4, {FORM_28, 6}},
+    [29] = {4, {FORM_29, 3}},
     [32] = {4, {GROWN_32, 6}},
+    [45] = {4, {FORM_45, 4}},
+    [46] = {4, {FORM_46, 2}},
+    [47] = {4, {FORM_47, 2}},
+    [48] = {4, {FORM_48, 3}},
     [60] = {4, {GROWN_60, 12}},
     [62] = {4, {FORM_62, 4}},
     [63] = {4, {FORM_63, 3}},

@@ -70,6 +70,8 @@ enum {
     REPOS = 50,
     CREDIT = 51,
     FAILS = 52,
+    DRAFTS = 55,
+    RECOVERY = 56,
 };
 
 /* Flags of assets. */
@@ -154,6 +156,9 @@ enum {
     DUE_RETURN_COMMITTED = 21,
     DUE_ASSESS_PENALTIES = 23,
     DUE_COLLECT_PENALTIES = 24,
+    DUE_DRAFT_EXPIRY = 29,
+    DUE_RECOVERY = 30,
+    DUE_GUARDIANS = 31,
 };
 
 /* Roles of parties. */

@@ -67,6 +67,7 @@ _READ_BY_VIEWS: Final = (
     Table.STATEMENTS,
     Table.ESCROWS,
     Table.PAYMENTS,
+    Table.DRAFTS,
     Table.CROSSINGS,
 )
 """Tables that some view reads from end to end: about a microsecond a row, so that a great one keeps no node from its

@@ -24,6 +24,7 @@ __all__ = [
     "OBJECT_TAG",
     "PAYLOAD_HEAD_TAG",
     "PAYLOAD_TAG",
+    "POSTED_DRAFT_TAG",
     "RULES_TAG",
     "SEAL_TAG",
     "SEATS_TAG",
@@ -64,6 +65,7 @@ MATCHING_TAG: Final = b"p2pl.mt1"
 OBJECT_TAG: Final = b"p2pl.ob1"
 RULES_TAG: Final = b"p2pl.ru1"
 DRAFT_TAG: Final = b"p2pl.dr1"
+POSTED_DRAFT_TAG: Final = b"p2pl.pd1"
 CONTRACT_TAG: Final = b"p2pl.ct1"
 WEB_TOKEN_TAG: Final = b"p2pl.wt1"
 

@@ -9,7 +9,7 @@ from typing import Final
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
-__all__ = ["MAX_POLICY_KEYS", "Policy"]
+__all__ = ["MAX_POLICY_KEYS", "SUSPENDED", "Policy"]
 
 MAX_POLICY_KEYS: Final = 16
 _MAX_WEIGHT: Final = 2**32 - 1
@@ -57,3 +57,7 @@ class Policy:
     def satisfied_by(self, signers: Iterable[bytes]) -> bool:
         present = set(signers)
         return sum(weight for key, weight in self.keys if key in present) >= self.threshold
+
+
+SUSPENDED: Final = Policy(1, ((b"\x02" + bytes(31), 1),))
+"""The policy of an account whose keys are switched off. Its key is no point of the curve, so no signature fits it."""

@@ -145,6 +145,12 @@ class Reason(IntEnum):
     UNKNOWN_LIMIT = 221, "There is no such limit or committed position, or it has ended."
     BAD_PART = 230, "The trade cannot be settled in part, or allocated, in this way."
     BAD_FAIL_RULES = 231, "The market's rules for late trades are missing or do not fit."
+    UNKNOWN_DRAFT = 232, "There is no such draft, or it does not concern this account."
+    BAD_DRAFT = 233, "The operations or the deadline do not fit a draft, or there are too many drafts."
+    DRAFT_ENDED = 234, "The draft was executed or declined, or its deadline has passed."
+    LAST_SIGNATURE = 235, "All others have signed the draft: the last account executes it."
+    BAD_RECOVERY = 236, "The recovery policy is not possible, or does not allow this."
+    NO_RECOVERY = 237, "The account has no pending recovery of this number."
     BAD_PARAMETER = 248, "The parameter is unknown or fixed, or its value could halt the chain or lock everybody out."
     BLOCK_FULL = 249, "The block had no work left for the transaction. The same bytes may be handed in again."
 

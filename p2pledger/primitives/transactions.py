@@ -43,6 +43,7 @@ __all__ = [
     "Transfer",
     "Unstake",
     "approval_message",
+    "decode_operation",
     "delivery_versus_payment",
     "read_operation",
 ]
@@ -248,6 +249,11 @@ def read_operation(values: Value) -> Operation:
     kind = OPERATIONS[values[0]]
     values = kind.complete(values)
     return kind.read(Fields(values, what=operation_name(kind), count=1 + len(kind.form), version=kind.code))
+
+
+def decode_operation(data: bytes) -> Operation:
+    """The same from the bytes of the array."""
+    return read_operation(decode(data, limit_bytes=len(data), what="operation"))
 
 
 @dataclass(frozen=True, slots=True)

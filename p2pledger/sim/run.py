@@ -16,7 +16,7 @@ from typing import Final, TextIO
 
 import msgpack
 
-from p2pledger.ledger.tables import Table
+from p2pledger.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.network.peer import Peer
 from p2pledger.network.topology import Topology
 from p2pledger.node.archive import Archive, Recovery
@@ -41,7 +41,7 @@ _SLICE_US: Final = 100_000
 _GRACE_S: Final = 30
 _GRACE_AFTER_VILLAINS_S: Final = 1_800
 _MOST_EVENTS: Final = 400_000
-_TABLES: Final = len(Table)
+_TABLES: Final = max(Table) + 1
 _ALL_ROWS: Final = 1_000_000
 _MEMPOOL_BYTES: Final = 16 * 1024 * 1024
 _MOST_OPEN_BATCHES: Final = 1_000
@@ -391,7 +391,10 @@ class Run:
         for machine in self.honest:
             if machine.peer is not None:
                 version = machine.peer.final_version
-                tables = tuple(tuple(version.scan(table, limit=_ALL_ROWS)) for table in range(_TABLES))
+                tables = tuple(
+                    tuple(version.scan(table, limit=_ALL_ROWS)) if table in KEY_WIDTHS else ()
+                    for table in range(_TABLES)
+                )
                 self.evidence.states.append(StateRows(machine.name, machine.peer.final_height, tables))
 
 

@@ -25,7 +25,9 @@ REASONS_PAGE = DOCUMENT.with_name("reasons.md")
 HEADINGS = ("who may", "signed by", "needs", "changes", "refuses", "asks")
 SUBJECTS = (
     (1, "Holdings, accounts, native money and validators"),
+    (26, "Key recovery"),
     (32, "Parties, accounts in custody, permissions, instruments and claims"),
+    (45, "Posted drafts"),
     (50, "Instructions, offers, calendars and venues"),
     (65, "Money, payments and links between registers"),
     (80, "Orders of authority and escrows"),

@@ -9,6 +9,7 @@ from p2pledger.primitives.market.actions import ACTION_OPERATIONS
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS
 from p2pledger.primitives.market.contracts import CONTRACT_OPERATIONS
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
+from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
 from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.instructions import INSTRUCTION_OPERATIONS
@@ -19,14 +20,19 @@ from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.offers import OFFER_OPERATIONS
 from p2pledger.primitives.market.orders import ORDER_OPERATIONS
 from p2pledger.primitives.market.parties import PARTY_OPERATIONS
+from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
 
 __all__ = ["MARKET_OPERATIONS"]
 
 MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
+    # Key recovery, from 26.
+    *RECOVERY_OPERATIONS,
     # Parties and instruments, from 32.
     *PARTY_OPERATIONS,
     *INSTRUMENT_OPERATIONS,
+    # Posted drafts, from 45.
+    *DRAFT_OPERATIONS,
     # Instructions, offers, calendars and venues, from 50.
     *INSTRUCTION_OPERATIONS,
     *OFFER_OPERATIONS,

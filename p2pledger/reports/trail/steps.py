@@ -17,6 +17,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.field_texts import Names
 from p2pledger.primitives.forms import operation_name
 from p2pledger.primitives.forms_text import operation_plain
+from p2pledger.primitives.market.drafts import ExecuteDraft
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.transactions import SignedTransaction
 from p2pledger.reports.trail.rows import Change, account_text, change_of
 
@@ -75,6 +77,8 @@ class Authority:
     threshold: int
     policy_version: int
     keys: tuple[bytes, ...]
+    draft: bytes = b""
+    """The posted draft that it had signed before, in the place of this transaction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +121,11 @@ def _action(executed: Executed, before: Books, after: Books) -> Action:
             with suppress(Refused, _NotProvable):
                 accounts += list(RULES[type(operation)].must_sign(books, operation))
                 break
+    first = signed.transaction.operations[0]
+    is_authorised = receipt.succeeded or (
+        0 < receipt.operation < WHOLE_TRANSACTION and receipt.code != Reason.UNAUTHORISED
+    )
+    draft = first.draft if isinstance(first, ExecuteDraft) and is_authorised else b""
     authorities = []
     for account in dict.fromkeys(accounts):
         policies = [row.policy for books in (before, after) if (row := books.account(account))]
@@ -125,7 +134,9 @@ def _action(executed: Executed, before: Books, after: Books) -> Action:
             keys = {key: weight for key, weight in policy.keys if key in signed.signers}
             party = party_named(before, holder_of(before, account)) or party_named(after, holder_of(after, account))
             who, roles = account_text(after, account), party.roles if party else ()
-            authorities.append(Authority(who, roles, sum(keys.values()), policy.threshold, policy.version, tuple(keys)))
+            weight = sum(keys.values())
+            earlier = draft if weight < policy.threshold else b""
+            authorities.append(Authority(who, roles, weight, policy.threshold, policy.version, tuple(keys), earlier))
     return Action(signed.id, tuple(operations), tuple(authorities), "" if receipt.succeeded else receipt.sentence)
 
 

@@ -25,6 +25,7 @@ from p2pledger.ledger.tables import Table
 from p2pledger.network import queries
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.contracts import AgreeContract, SecureContract
+from p2pledger.primitives.market.drafts import PostDraft
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Power
@@ -176,6 +177,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     test_repos.publish(closed, 0, "1")
     closed.do([replace(test_repos.TERMS, calendar=""), repo], "alice", "bob")
     too_much = encode(Transfer(ALICE, BOB, BOND, 10**9).values())
+    draft = PostDraft(BOB, bytes(16), (too_much,), closed.now_ms + DAY_MS)
+    closed.do(draft, "bob")
     arguments: dict[str, tuple[Value, ...]] = {
         "positions": (ALICE,),
         "investor": (account("carol"), ALICE),
@@ -185,6 +188,9 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "forecast": (trade.id,),
         "limits": (ALICE, b""),
         "tasks": (ALICE,),
+        "posted_draft": (draft.id,),
+        "posted_drafts": (ALICE, b""),
+        "recovery": (ALICE,),
         "netting": ("NET",),
         "cycle_nets": ("NET", 0, b"", b""),
         "cycle_legs": ("NET", 0, 0, b""),

@@ -96,6 +96,11 @@ ARTICLES: Final[tuple[Article, ...]] = (
     Article("supervisors order, and a second one approves",
             ("order",), roles=(Role.REGULATOR,), fixed=True),
     Article("who is under an order appeals", ("appeal",), fixed=True),
+    Article("parties post drafts", ("post_draft",)),
+    Article("who is asked signs or declines a draft", ("sign_draft", "execute_draft", "decline_draft"), fixed=True),
+    Article("owners name guardians, who replace their keys",
+            ("set_recovery", "start_recovery", "cancel_recovery"), fixed=True),
+    Article("two supervisors order new keys", ("order_recovery",), roles=(Role.REGULATOR,), fixed=True),
 )  # fmt: skip
 """All articles. Together they name every operation once."""
 

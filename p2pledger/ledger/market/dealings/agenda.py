@@ -26,6 +26,7 @@ from p2pledger.ledger.market.dealings.agreement import expire_instruction
 from p2pledger.ledger.market.dealings.bonds import service_bond
 from p2pledger.ledger.market.dealings.commitments import return_due
 from p2pledger.ledger.market.dealings.contracts import execute_contract
+from p2pledger.ledger.market.dealings.drafts import expire_draft
 from p2pledger.ledger.market.dealings.escrow import expire_escrow
 from p2pledger.ledger.market.dealings.fails.collection import collect_penalties
 from p2pledger.ledger.market.dealings.fails.penalties import assess_penalties
@@ -40,6 +41,7 @@ from p2pledger.ledger.market.dealings.netting.closing import (
 from p2pledger.ledger.market.dealings.offers import expire_offer
 from p2pledger.ledger.market.dealings.order_rules import expire_order
 from p2pledger.ledger.market.dealings.payments import retry_payment
+from p2pledger.ledger.market.dealings.recovery import change_guardians, complete_recovery
 from p2pledger.ledger.market.dealings.repo.income import collect_debt
 from p2pledger.ledger.market.dealings.repo.legs import settle_repo
 from p2pledger.ledger.market.dealings.repo.margin import value_agreement
@@ -68,6 +70,9 @@ HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
         DueKind.COLLECT_PENALTIES: collect_penalties,
         DueKind.OFFER_EXPIRY: expire_offer,
         DueKind.ESCROW_EXPIRY: expire_escrow,
+        DueKind.DRAFT_EXPIRY: expire_draft,
+        DueKind.RECOVERY: complete_recovery,
+        DueKind.GUARDIANS: change_guardians,
         DueKind.ORDER_EXPIRY: expire_order,
         DueKind.PAYMENT_RETRY: retry_payment,
         DueKind.INSTRUCTION_EXPIRY: expire_instruction,

@@ -42,6 +42,9 @@ class DueKind(IntEnum):
     RETURN_COMMITTED = 21
     ASSESS_PENALTIES = 23
     COLLECT_PENALTIES = 24
+    DRAFT_EXPIRY = 29
+    RECOVERY = 30
+    GUARDIANS = 31
 
 
 @dataclass(frozen=True, slots=True)

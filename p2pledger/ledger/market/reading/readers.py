@@ -271,6 +271,9 @@ VIEWS: Final[Mapping[str, Tells]] = MappingProxyType(
         "instructions": Tells.OWN,
         "forecast": Tells.OWN,
         "tasks": Tells.OWN,
+        "posted_draft": Tells.OWN,
+        "posted_drafts": Tells.OWN,
+        "recovery": Tells.OWN,
         "money_supply": Tells.PUBLIC,
         "venue_report": Tells.OWN,
         "orders": Tells.OWN,
@@ -365,6 +368,8 @@ TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
         Table.REPOS: Tells.ALL,
         Table.CREDIT: Tells.ALL,
         Table.FAILS: Tells.ALL,
+        Table.DRAFTS: Tells.ALL,
+        Table.RECOVERY: Tells.ALL,
     }
 )
 """Table -> to whom its rows are told. What stands under ALL is read through views, line by line."""

@@ -19,10 +19,12 @@ from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.breaks import break_text, breaks_of
 from p2pledger.ledger.market.reading.contracts import margin_needs, needed_by, untold_text
 from p2pledger.ledger.market.reading.credit import limit_tasks
+from p2pledger.ledger.market.reading.drafts import draft_tasks
 from p2pledger.ledger.market.reading.fails import buy_in_tasks, debt_tasks, price_tasks
 from p2pledger.ledger.market.reading.income import lacking, missing_text, unpaid_actions
 from p2pledger.ledger.market.reading.netting import is_funded_net, netting_tasks
 from p2pledger.ledger.market.reading.reasons import Standing, moved_text
+from p2pledger.ledger.market.reading.recovery import recovery_tasks
 from p2pledger.ledger.market.reading.repos import repo_tasks
 from p2pledger.ledger.market.reading.shortages import lacks_text, needed_free, short_line
 from p2pledger.ledger.tables import Table, register_of
@@ -60,6 +62,8 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
             lines += _margin_tasks(read, item.reference, accounts)
         elif item.kind in (DueKind.REPO, DueKind.REPO_MARGIN, DueKind.REPO_DEBT):
             lines += repo_tasks(read, item, accounts)
+        elif item.kind in (DueKind.RECOVERY, DueKind.GUARDIANS):
+            lines += recovery_tasks(read, item, accounts)
         elif item.kind is DueKind.BOND:
             lines += _bond_tasks(read, item.reference[:16], accounts)
         elif item.kind is DueKind.PAYMENT_RETRY:
@@ -67,6 +71,7 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
         elif item.kind is DueKind.PAY_CLAIMS:
             lines += _claim_tasks(read, item, accounts)
     lines += netting_tasks(read, accounts)
+    lines += draft_tasks(read, accounts)
     lines += limit_tasks(read, accounts)
     lines += _funding_tasks(read, accounts)
     lines += price_tasks(read, assessments, accounts)

@@ -63,6 +63,7 @@ from p2pledger.primitives.market.calendars import (
     SetCalendar,
 )
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
+from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.instructions import Leg, Origin
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
@@ -70,6 +71,7 @@ from p2pledger.primitives.market.money import MoneyKind
 from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RoleNumber, Tier
+from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
 from p2pledger.primitives.names import AssetKind, account_opened, asset_id, asset_text, isin_is_valid
 from p2pledger.primitives.policies import Policy
@@ -91,6 +93,7 @@ from tests.ledger.market.market_world import (
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk import fails, netting, repos
 from tests.ledger.market.walk.credit import draw_credit
+from tests.ledger.market.walk.keys import draw_draft, draw_recovery
 from tests.ledger.market.walk.stage import (
     COINS,
     CUSTODY,
@@ -283,6 +286,10 @@ class Room:
             kind = self.pick([each for each in KINDS if each.rules_version <= self.stage.rules_version])
         if kind in NETTING_OPERATIONS:
             return netting.drawn(self, kind)
+        if kind in DRAFT_OPERATIONS:
+            return draw_draft(self, kind)
+        if kind in RECOVERY_OPERATIONS:
+            return draw_recovery(self, kind)
         if kind in REPO_OPERATIONS:
             return repos.draw(self, kind)
         if kind in CREDIT_OPERATIONS:

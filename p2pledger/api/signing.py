@@ -1,0 +1,36 @@
+"""Which of the keys at hand sign for some accounts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from p2pledger.api.client import Client
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.field_texts import Names
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.policies import SUSPENDED
+
+__all__ = ["keys_for"]
+
+
+async def keys_for(
+    client: Client, accounts: Iterable[bytes], keypairs: Iterable[Keypair], names: Names
+) -> list[Keypair]:
+    """The keys that the present policies of these accounts ask for. InvalidInput ``no_key`` or ``suspended``."""
+    by_public = {keypair.public_key: keypair for keypair in keypairs}
+    signing: dict[bytes, Keypair] = {}
+    for account in accounts:
+        threshold, policy, _ = (await client.party(account)).policy
+        held = {key: weight for key, weight in policy if key in by_public}
+        if sum(held.values()) < threshold:
+            name = names.name_of(account) or account.hex()
+            if policy == SUSPENDED.keys:
+                hint = f"See: p2pledger recovery show {name}"
+                raise InvalidInput(f"the guardians of {name} have suspended its keys", hint=hint, code="suspended")
+            raise InvalidInput(
+                f"{name} has to sign, and its keys are not here",
+                hint="Give its keys, too, or make a draft for it to sign",
+                code="no_key",
+            )
+        signing.update({key: by_public[key] for key in held})
+    return list(signing.values())

@@ -1,0 +1,89 @@
+"""What a node tells about posted drafts and key recovery (docs/keys.md)."""
+
+from __future__ import annotations
+
+from p2pledger.primitives.deferred import dataclass
+
+__all__ = ["DraftLine", "DraftList", "GuardiansLine", "KeyLine", "Recovery", "RecoveryLine"]
+
+
+@dataclass(frozen=True, slots=True)
+class DraftLine:
+    """A posted draft."""
+
+    id: bytes
+    status: str
+    """open, executed, declined or expired."""
+    by: bytes
+    salt: str
+    """In hexadecimal."""
+    about: tuple[str, ...]
+    """The names of its operations."""
+    operations: tuple[str, ...]
+    """Their canonical arrays in hexadecimal, while it is open."""
+    expires_ms: int
+    signed: tuple[bytes, ...]
+    missing: tuple[bytes, ...]
+    ended_height: int
+    ended_by: bytes
+    reason: str
+    """Why it was declined."""
+
+
+@dataclass(frozen=True, slots=True)
+class DraftList:
+    """A page of the drafts that concern a party, by identifier."""
+
+    time_ms: int
+    lines: tuple[DraftLine, ...]
+    next: bytes
+    """``after`` for the next page; empty on the last one."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeyLine:
+    """A public key of a policy."""
+
+    key: bytes
+    weight: int
+
+
+@dataclass(frozen=True, slots=True)
+class GuardiansLine:
+    """A recovery policy."""
+
+    guardians: tuple[bytes, ...]
+    threshold: int
+    lock_hours: int
+    may_suspend: bool
+    effective_ms: int
+    """When it can replace the present one; 0: it is in force."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryLine:
+    """A recovery, with the keys that it gives to the account."""
+
+    number: int
+    status: str
+    """pending, completed, cancelled or lapsed."""
+    by: tuple[bytes, ...]
+    document: bytes
+    """Of an order; empty where guardians started it."""
+    threshold: int
+    keys: tuple[KeyLine, ...]
+    effective_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Recovery:
+    """The keys of an account, and who can replace them."""
+
+    account: bytes
+    threshold: int
+    keys: tuple[KeyLine, ...]
+    is_suspended: bool
+    policies: tuple[GuardiansLine, ...]
+    """The one in force and the one that waits, as far as they exist."""
+    latest: tuple[RecoveryLine, ...]
+    """The latest recovery, if there was one."""

@@ -1,0 +1,94 @@
+"""Drafts on the ledger: operations that wait until each account has signed, or until a deadline.
+
+Rules: ``ledger/market/dealings/drafts.py``; the manual: docs/keys.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.field_types import Account, Reference, Salt, TimeMs
+from p2pledger.primitives.forms import Blob, Operation, within
+from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
+
+__all__ = [
+    "DRAFT_OPERATIONS",
+    "MOST_DRAFT_BYTES",
+    "MOST_DRAFT_OPERATIONS",
+    "DeclineDraft",
+    "ExecuteDraft",
+    "PostDraft",
+    "SignDraft",
+    "encoded",
+]
+
+MOST_DRAFT_OPERATIONS: Final = 32
+MOST_DRAFT_BYTES: Final = 32_768
+"""Of all operations of a draft together."""
+
+
+def encoded(operations: Iterable[Operation]) -> tuple[bytes, ...]:
+    """Operations as a draft holds them."""
+    return tuple([encode(operation.values()) for operation in operations])
+
+
+@dataclass(frozen=True, slots=True)
+class PostDraft(Operation):
+    """Asks the accounts that some operations need for their signatures. Posting signs nothing and reserves nothing."""
+
+    code: ClassVar[int] = 45
+    rules_version: ClassVar[int] = 4
+    by: Account
+    salt: Salt
+    operations: Annotated[
+        tuple[Annotated[bytes, Blob("operation", 1, MOST_DRAFT_BYTES)], ...], within(1, MOST_DRAFT_OPERATIONS)
+    ]
+    """Each is the canonical array of an operation."""
+    expires_ms: TimeMs
+    """The last moment at which it can be signed and executed."""
+
+    @property
+    def id(self) -> bytes:
+        """The draft's identifier. It is a hash of all fields, so a signature for it fits no other content."""
+        return tagged_hash(POSTED_DRAFT_TAG, encode(self.values()))
+
+
+@dataclass(frozen=True, slots=True)
+class SignDraft(Operation):
+    """Signs a posted draft for one account. The last account uses ``execute_draft`` instead."""
+
+    code: ClassVar[int] = 46
+    rules_version: ClassVar[int] = 4
+    draft: Reference
+    by: Account
+
+
+@dataclass(frozen=True, slots=True)
+class ExecuteDraft(Operation):
+    """Completes a posted draft. It stands first in a transaction, followed by exactly the draft's operations.
+
+    The accounts that have signed the draft count as signers of these operations.
+    """
+
+    code: ClassVar[int] = 47
+    rules_version: ClassVar[int] = 4
+    draft: Reference
+    by: Account
+
+
+@dataclass(frozen=True, slots=True)
+class DeclineDraft(Operation):
+    """Ends a posted draft without executing it. An account that has signed can still decline."""
+
+    code: ClassVar[int] = 48
+    rules_version: ClassVar[int] = 4
+    draft: Reference
+    by: Account
+    reason: Annotated[str, within(0, 200)] = ""
+
+
+DRAFT_OPERATIONS: Final = (PostDraft, SignDraft, ExecuteDraft, DeclineDraft)
+"""Codes 45 to 48."""

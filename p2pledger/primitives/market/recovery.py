@@ -1,0 +1,79 @@
+"""Key recovery: guardians or two regulators give an account new keys, after a time lock.
+
+Rules: ``ledger/market/dealings/recovery.py``; the manual: docs/keys.md.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.field_types import Account, Digest
+from p2pledger.primitives.forms import ASCENDING, Operation, within
+from p2pledger.primitives.policies import Policy
+
+__all__ = ["RECOVERY_OPERATIONS", "CancelRecovery", "OrderRecovery", "SetRecovery", "StartRecovery"]
+
+_MOST_GUARDIANS: Final = 8
+_MOST_HOURS: Final = 90 * 24
+_LEAST_ORDER_HOURS: Final = 72
+
+
+@dataclass(frozen=True, slots=True)
+class SetRecovery(Operation):
+    """Names the guardians who may replace an account's keys. A later change waits for the time lock in force."""
+
+    code: ClassVar[int] = 26
+    rules_version: ClassVar[int] = 4
+    account: Account
+    guardians: Annotated[tuple[Account, ...], within(0, _MOST_GUARDIANS), ASCENDING]
+    """Empty, with threshold 0: the account has no guardians."""
+    threshold: Annotated[int, within(0, _MOST_GUARDIANS)]
+    lock_hours: Annotated[int, within(1, _MOST_HOURS)] = 48
+    may_suspend: bool = False
+    """Whether the guardians may switch the present keys off while the time lock runs."""
+
+
+@dataclass(frozen=True, slots=True)
+class StartRecovery(Operation):
+    """Gives an account new keys after its time lock, by enough of its guardians."""
+
+    code: ClassVar[int] = 27
+    rules_version: ClassVar[int] = 4
+    account: Account
+    guardians: Annotated[tuple[Account, ...], within(1, _MOST_GUARDIANS), ASCENDING]
+    policy: Policy
+    """Its version is ignored: the ledger gives it the next one."""
+    suspend: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class OrderRecovery(Operation):
+    """Gives an account new keys after a time lock, by an order of two regulators."""
+
+    code: ClassVar[int] = 28
+    rules_version: ClassVar[int] = 4
+    authority: Account
+    approver: Account
+    account: Account
+    policy: Policy
+    """Its version is ignored: the ledger gives it the next one."""
+    document: Digest
+    """The hash of the legal document that the order rests on."""
+    lock_hours: Annotated[int, within(_LEAST_ORDER_HOURS, _MOST_HOURS)] = _LEAST_ORDER_HOURS
+
+
+@dataclass(frozen=True, slots=True)
+class CancelRecovery(Operation):
+    """Stops a recovery during its time lock. The account's present keys cannot do this alone."""
+
+    code: ClassVar[int] = 29
+    rules_version: ClassVar[int] = 4
+    account: Account
+    number: int
+    """Which of the account's recoveries, so that signatures against one do not stop a later one."""
+    by: Annotated[tuple[Account, ...], within(1, _MOST_GUARDIANS), ASCENDING]
+
+
+RECOVERY_OPERATIONS: Final = (SetRecovery, StartRecovery, OrderRecovery, CancelRecovery)
+"""Codes 26 to 29."""

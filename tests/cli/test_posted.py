@@ -1,0 +1,114 @@
+"""Drafts over the ledger on a running cluster, by commands and by programs that each hold one key."""
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.api.client import Client, Refused, Viewed
+from p2pledger.cluster.control import running_state
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.key_statements import DraftLine
+from tests.cli.commands import Command
+
+BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
+TRADE = {"seller": "broker-1", "buyer": "broker-2", "security": BOND, "quantity": "50", "price": f"5012.50 {CASH}"}
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[sync.Cluster]:
+    with sync.Cluster(1, seed=7, processes=False, index=True) as running:
+        yield running
+
+
+def alone(cluster: sync.Cluster, name: str) -> sync.Ledger:
+    """A member with nothing but its own key."""
+    folder = cluster.directory
+    port = running_state(folder).nodes[0].port
+    return sync.connect(host="127.0.0.1", port=port, genesis=folder, keys=[folder / "keys" / f"{name}.json"])
+
+
+def test_two_programs_trade_and_reports_show_it(cluster: sync.Cluster, p2pledger: Command) -> None:
+    with alone(cluster, "broker-1") as seller, alone(cluster, "broker-2") as buyer:
+        before, draft = buyer.holdings("broker-2")[BOND], seller.draft("trade", **TRADE)
+        posted = seller.post(draft, by="broker-1", deadline="8h")
+        with pytest.raises(InvalidInput, match="keys are not here"):
+            seller.sign_posted(posted.id, by="broker-2")
+        cluster.advance(timedelta(hours=7))
+        [seen] = [each for each in buyer.drafts("broker-2") if each.id == posted.id]
+        assert (seen.missing, "5,012.50" in seen.text()) == (("broker-2",), True)
+        for _ in range(2):
+            assert buyer.sign_posted(seen.id, by="broker-2").status == "executed"
+        assert seller.post(draft, by="broker-1").id == posted.id, "it is not posted twice"
+        assert buyer.holdings("broker-2")[BOND] == before + 50
+    assert "100.25" in p2pledger("report", "feed", "-d", cluster.directory).data
+    trail = p2pledger("audit", "trail", "broker-1", "-d", cluster.directory).data
+    assert f"broker-1 (broker): by its signature on draft {posted.id.hex()}" in trail
+
+
+def test_the_last_two_sign_at_the_same_time(cluster: sync.Cluster) -> None:
+    venue = cluster.ledger("broker-3")
+    posted = venue.post(venue.draft("trade", **TRADE), by="broker-3")
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda name: venue.sign_posted(posted.id, by=name), posted.missing))
+    assert venue.posted(posted.id.hex()).status == "executed"
+
+
+def test_refusals_and_expiry(cluster: sync.Cluster) -> None:
+    ledger = cluster.ledger()
+    draft = ledger.draft("trade", **{**TRADE, "price": f"{10**16} {CASH}"})
+    posted = ledger.post(draft, by="broker-1", deadline=timedelta(hours=1))
+    with pytest.raises(Refused, match=r"free holding.*operation 2"):
+        ledger.sign_posted(posted.id, by="broker-2")
+    with pytest.raises(InvalidInput, match="could settle twice"):
+        ledger.post(ledger.sign(draft), by="broker-1")
+    cluster.advance(timedelta(hours=2))
+    while ledger.posted(posted.id).status == "open":
+        pass
+    with pytest.raises(InvalidInput, match="the draft is expired"):
+        ledger.sign_posted(posted.id, by="broker-2")
+
+
+def test_a_node_cannot_show_other_operations(cluster: sync.Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    ledger, honest = cluster.ledger(), Client.posted_draft
+    posted = ledger.post(ledger.draft("trade", **TRADE), by="broker-1")
+
+    async def without_payment(client: Client, draft: bytes) -> Viewed[DraftLine]:
+        answer = await honest(client, draft)
+        return replace(answer, statement=replace(answer.statement, operations=answer.statement.operations[:1]))
+
+    monkeypatch.setattr(Client, "posted_draft", without_payment)
+    with pytest.raises(PeerFault, match="does not fit its identifier"):
+        ledger.posted(posted.id)
+
+
+def test_commands(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> None:
+    place, file = ("-d", cluster.directory), tmp_path / "trade.draft"
+    p2pledger("tx", "trade", "broker-5", "broker-6", BOND, 1, CASH, "99.50", "--draft", file, *place)
+    post = ("draft", "post", file, "--by", "broker-5", *place)
+    for deadline, words in {
+        "8": "no unit",
+        "soon": "no deadline",
+        "31d": "30 days",
+        "2001-01-01T00:00Z": "passed",
+    }.items():
+        assert words in p2pledger(*post, "--deadline", deadline).talk
+    first = p2pledger(*post, "--json").values["id"]
+    assert first in p2pledger("tasks", "broker-6", *place).data
+    assert first in p2pledger("draft", "list", "broker-6", *place).data
+    assert "99.50" in p2pledger("draft", "show", first, *place).data
+    assert "does not ask broker-7" in p2pledger("draft", "sign", first, "broker-7", *place).talk
+    assert "declined by broker-6" in p2pledger("draft", "decline", first, "broker-6", "--reason", "太贵", *place).data
+    assert "太贵" in p2pledger("draft", "sign", first, "broker-6", *place).talk
+    assert "there is no draft" in p2pledger("draft", "show", "0" * 64, *place).talk
+
+    second = p2pledger(*post, "--unsigned", "--json").values["id"]
+    assert p2pledger("draft", "sign", second, "broker-6", *place, "--json").values["missing"] == ["broker-5"]
+    for step in (("sign", second, "broker-5", "--draft", file), ("sign", file, "broker-5"), ("send", file)):
+        assert p2pledger("draft", *step, *place).code == 0
+    listed = p2pledger("draft", "list", "broker-6", "--all", *place, "--json").values["drafts"]
+    assert [each["status"] for each in listed] == ["declined", "executed"]
