@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Any, Final, Self, TypeVar
 
@@ -34,7 +34,7 @@ _HINTS: Final = {
     "wrong_network": "The node belongs to another network than the genesis",
     "wrong_genesis": "The node belongs to another network than the genesis",
     "stranger": "Use the key of a member of the network",
-    "unknown_node": "Is this the genesis of the node's network?",
+    "unknown_node": "Is this the genesis of the node's network? Name the key of a node that joined later",
 }
 
 
@@ -122,6 +122,8 @@ class Connection:
         """Other sessions that end with this client."""
         self.places: Callable[[], Sequence[Place]] = lambda: ()
         """Where nodes are now that will do as well."""
+        self.before_submit: Callable[[], Awaitable[None]] | None = None
+        """Called before anything is submitted: a client of a node that takes nothing moves to another one."""
         self.is_closed = False
         """The client is done: there will be no other session."""
 
@@ -156,9 +158,9 @@ class Connection:
 
         async def open_again() -> Session:
             failure: P2PLedgerError | None = None
-            for place in (first,) if places is None else places():
+            for place in client.places():
                 try:
-                    return await _session_at(place, genesis, local)
+                    return await _session_at(place, genesis, client._local or local)
                 except (CannotConnect, NodeRefused) as error:
                     failure = error
             raise failure or CannotConnect("no node is running")
@@ -204,6 +206,13 @@ class Connection:
                 self._session, self._is_lost, self._over, self.unreachable = session, False, trio.Event(), ""
                 self._nursery.start_soon(self._run)
             self._is_resting = False
+
+    async def move(self, places: Callable[[], Sequence[Place]], keypair: Keypair) -> None:
+        """Ends the session, and goes on at one of these nodes with this key. Waits as ``reconnect`` does."""
+        assert self._local is not None
+        self.places, self._local = places, replace(self._local, keypair=keypair)
+        self.hang_up()
+        await self.reconnect()
 
     def rest(self) -> None:
         """Ends the session until the next call, which opens another one: all nodes are closed for a moment."""

@@ -151,6 +151,8 @@ class Submissions(Questions):
         self.check_loop()
         groups = groups_of(transactions)
         await self._wake()
+        if self.before_submit is not None:
+            await self.before_submit()
         questions = []
         for group in groups:
             await self._session.wait_queued_below(_QUEUED_BYTES)

@@ -22,6 +22,7 @@ from p2pledger.cli import (
     faults,
     follow,
     fork,
+    founding,
     income,
     inspect,
     instructions,
@@ -30,6 +31,7 @@ from p2pledger.cli import (
     messages,
     money,
     netting,
+    node,
     orders,
     penalties,
     permissions,
@@ -82,6 +84,8 @@ auditing.app.command()(audit_rules.acknowledge)
 
 app.command(short_help="Trade on a cluster of its own, and judge it.", rich_help_panel=Heading.START)(demo.demo)
 app.add_typer(cluster.app, name="cluster", rich_help_panel=Heading.START)
+app.add_typer(node.app, name="node", rich_help_panel=Heading.START)
+app.add_typer(founding.app, name="genesis", rich_help_panel=Heading.START)
 app.command(rich_help_panel=Heading.START)(verify.doctor)
 
 app.add_typer(transactions.app, name="tx", rich_help_panel=Heading.TRADE)

@@ -40,12 +40,13 @@ def certificate(
               p2pledger verify --certificate block-7.final
     """
     from p2pledger.cluster.consortium import load_genesis, node_directory, suggestion
+    from p2pledger.cluster.institution import stop_hint, stored_nodes
     from p2pledger.ledger.finality import check_finality
     from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
     from p2pledger.storage.store import Store
 
     genesis = load_genesis(directory)
-    seats = {seat.name: seat for seat in genesis.validators}
+    seats = stored_nodes(directory)
     if node and node not in seats:
         raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(seats)), code="unknown_node")
     name = node or sorted(seats)[0]
@@ -60,7 +61,7 @@ def certificate(
             proof = export_finality(genesis, store, height)
     except P2PLedgerError as error:
         if error.code == "directory_in_use":
-            error.hint = f"Stop the nodes first: p2pledger cluster down --directory {directory}"
+            error.hint = stop_hint(directory)
         raise
     data = proof.encode()
     found = check_finality(data, genesis.hash)

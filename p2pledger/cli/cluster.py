@@ -393,11 +393,12 @@ def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = Fal
     import trio
 
     from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.directory import ClusterState
+    from p2pledger.cluster.directory import ClusterState, refuse_institution
     from p2pledger.cluster.remote import heights_of
     from p2pledger.primitives.errors import InvalidInput
 
     load_genesis(directory)
+    refuse_institution(directory)
     state = ClusterState.load(directory)
     if state is None:
         raise InvalidInput("this cluster was never started", where=str(directory), code="not_running")
@@ -493,10 +494,11 @@ def down(
 
     from p2pledger.cluster.consortium import load_genesis
     from p2pledger.cluster.control import request
-    from p2pledger.cluster.directory import ClusterState
+    from p2pledger.cluster.directory import ClusterState, refuse_institution
     from p2pledger.primitives.errors import P2PLedgerError
 
     load_genesis(directory)
+    refuse_institution(directory)
     state = ClusterState.load(directory)
     ended: list[str] = []
     if state is not None:

@@ -54,7 +54,7 @@ def holdings(
     account = remote.consortium.account(member)
 
     async def run() -> tuple[HoldingsAnswer, dict[bytes, int], dict[str, str]]:
-        async with remote.connect(reader or member, node) as client, asked_at(client, at) as asked:
+        async with remote.connect(reader or remote.if_here(member), node) as client, asked_at(client, at) as asked:
             answer = await asked.holdings(account)
             return answer, await decimals_of(client, [line.asset for line in answer.lines]), time_of(asked)
 

@@ -172,7 +172,7 @@ def send_operation(
     if zone:
         say(zone)
     remote = Remote(directory)
-    asker = sign[0] if sign and sign[0] in members_of(remote) else ""
+    asker = remote.if_here(sign[0]) if sign and sign[0] in members_of(remote) else ""
 
     async def asked_for(client: Client) -> tuple[Operation, Names]:
         names = await known_names(client, remote, name, texts)

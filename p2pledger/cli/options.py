@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-__all__ = ["DirectoryOption", "JsonOption", "NodeOption"]
+__all__ = ["DirectoryOption", "InstitutionOption", "JsonOption", "NodeOption"]
 
 DirectoryOption = Annotated[
     Path,
@@ -18,6 +18,9 @@ DirectoryOption = Annotated[
         help="The cluster's directory.",
         show_default=True,
     ),
+]
+InstitutionOption = Annotated[
+    Path, typer.Option("--directory", "-d", envvar="P2PLEDGER_DIRECTORY", help="The institution's directory.")
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="One JSON object on stdout.")]
 NodeOption = Annotated[str, typer.Option("--node", help="The node to ask; any that runs if not given.")]

@@ -175,7 +175,17 @@ def submit(
     operation = proposal.operation()
     standing: RulesStanding = trio.run(rules_standing, remote, node)
     if standing.in_force > FIRST_RULES:
-        send(remote, [payer or "CCDC"], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json)
+        send(
+            remote,
+            [remote.payer(payer or "CCDC")],
+            [],
+            lambda decimals: [operation],
+            node,
+            simulate,
+            timeout,
+            max_fee,
+            as_json,
+        )
         return
     if payer:
         say(f"--payer {payer} has no effect: under rules version 1 a file is read, and nobody hands it in or pays")

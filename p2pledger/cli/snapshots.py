@@ -64,9 +64,10 @@ def restore(
     \b
     Example: p2pledger cluster restore opening
     """
-    from p2pledger.cluster.directory import ClusterState
+    from p2pledger.cluster.directory import ClusterState, refuse_institution
     from p2pledger.cluster.snapshots import restore_at_rest
 
+    refuse_institution(directory)
     state = ClusterState.load(directory)
     if state is not None and state.supervisor.is_alive:
         ask(directory, "restore", name, as_json)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.drafting import DraftOption
+from p2pledger.cli.names import members_of
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.sending import Ending, MaxFeeOption, SimulateOption, TimeoutOption, send
@@ -122,7 +123,7 @@ def pay(
 
     remote = Remote(directory)
     nodes = remote.consortium.node_keys_by_genesis
-    is_node = target in nodes and target not in remote.consortium.member_keys
+    is_node = target in nodes and target not in members_of(remote)
     receiver = account_of_key(nodes[target]) if is_node else remote.consortium.account(target)
     operation = Pay(remote.consortium.account(source), receiver, amount)
     send(remote, [source], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json, draft)
@@ -159,7 +160,7 @@ def finality(
     keeper = keeper_of(remote.consortium, asset)
 
     async def issuer() -> bytes | None:
-        async with remote.connect(keeper, node) as client:
+        async with remote.connect(remote.if_here(keeper), node) as client:
             return await issuer_of(client, named)
 
     account = trio.run(issuer)

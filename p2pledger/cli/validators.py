@@ -160,7 +160,7 @@ def submit(
 
     remote = Remote(directory)
     operation = Proposal.load(file).operation()
-    send(remote, [payer], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json)
+    send(remote, [remote.payer(payer)], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json)
 
 
 async def _sets(remote: Remote, node: str) -> tuple[int, int, list[tuple[int, Validators]], set[bytes]]:

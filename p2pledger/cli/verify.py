@@ -36,6 +36,7 @@ def verify(
     """
     from p2pledger.cli.audit import Audit, audit_store
     from p2pledger.cluster.consortium import load_genesis, node_directory, suggestion
+    from p2pledger.cluster.institution import stop_hint, stored_nodes
     from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
     if export is not None:
@@ -51,7 +52,7 @@ def verify(
         check_file(certificate, known_hash(genesis_hash, directory), as_json=as_json)
         return
     genesis = load_genesis(directory)
-    seats = {seat.name: seat for seat in genesis.validators}
+    seats = stored_nodes(directory)
     if node and node not in seats:
         raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(seats)), code="unknown_node")
     audits: list[Audit] = []
@@ -65,7 +66,7 @@ def verify(
             audits.append(audit_store(genesis, store, node_key=seats[name].key, name=name))
         except P2PLedgerError as error:
             if error.code == "directory_in_use":
-                error.hint = f"Stop the nodes first: p2pledger cluster down --directory {directory}"
+                error.hint = stop_hint(directory)
             if error.code not in ("damaged_store", "wrong_store", "unknown_format", "storage_failed"):
                 raise
             if error.code == "storage_failed":

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Protocol, Self, TypeVar
 
 from p2pledger.cluster.consortium import Consortium, load_node_key
+from p2pledger.cluster.institution import stored_nodes
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import suggestion
@@ -26,7 +27,7 @@ ProposalT = TypeVar("ProposalT", bound=_Proposal)
 def approve(proposal: ProposalT, file: Path, validator: str, directory: Path) -> ProposalT:
     """The proposal with this validator's approval, written back to its file. InvalidInput if it cannot be his."""
     consortium = Consortium.load(directory)
-    seats = {seat.name: seat for seat in consortium.genesis.validators}
+    seats = stored_nodes(directory)
     if validator not in seats:
         hint = suggestion(validator, list(seats))
         raise InvalidInput(f"there is no node {validator!r}", hint=hint, code="unknown_node")

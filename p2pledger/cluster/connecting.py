@@ -29,12 +29,14 @@ async def connect(
     genesis: str | Path | Genesis | None = None,
     keys: Iterable[str | Path | Keypair] = (),
     outbox: str | Path = "",
+    node_key: bytes | None = None,
 ) -> AsyncIterator[Ledger]:
-    """A market that runs, by the ``directory`` of its cluster, with the keys of all members that lie there; or a node
+    """A market that runs, by the ``directory`` of a cluster or an institution, with the keys there; or a node
     anywhere, by ``host``, ``port``, ``genesis`` and ``keys`` (files, or the values themselves).
 
     ``member``: as whom to ask; in a directory any if none is named, elsewhere the owner of the first key. ``node``: the
-    only one to talk to. ``outbox``: the file that keeps transactions over the end of the program.
+    only one to talk to. ``outbox``: the file that keeps transactions over the end of the program. ``node_key``: the
+    public key of the node at ``host``, needed where it is not in the genesis.
 
     InvalidInput if neither way is given whole, BadConfiguration for files that are not what they should be,
     CannotConnect if no node answers.
@@ -52,7 +54,9 @@ async def connect(
         hint = "Give the directory of a cluster, or host, port, genesis and keys of a node"
         raise InvalidInput("it is not clear where to connect", hint=hint, code="usage")
     known = genesis if isinstance(genesis, Genesis) else load_genesis(Path(genesis))
-    async with Client.connect(host, port, known, keypairs[0], name=member or _owner(keys[0])) as client:
+    async with Client.connect(
+        host, port, known, keypairs[0], name=member or _owner(keys[0]), node_key=node_key
+    ) as client:
         if outbox:
             client.keep_outbox(outbox)
         yield Ledger(client, keypairs)

@@ -12,13 +12,14 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from p2pledger.cluster.development import chosen, development_parameters, measured_difficulty, money_of, stakes_of
+from p2pledger.cluster.directory import is_institution
 from p2pledger.cluster.keyfiles import KeyFile, development_keypair
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.genesis import Genesis, Member, Register
@@ -80,6 +81,8 @@ class Consortium:
     node_keys: Mapping[str, Keypair] = field(repr=False)
     member_keys: Mapping[str, Keypair] = field(repr=False)
     seed: int | None = None
+    parties: Callable[[], Mapping[str, bytes]] = field(default=dict, repr=False, compare=False)
+    """The accounts of the ledger's parties, by name. It is called only for a name that is not known here."""
 
     @classmethod
     def make(
@@ -166,7 +169,10 @@ class Consortium:
         members = list(dict.fromkeys([*self.member_keys, *self._names.values()]))
         known = as_known(member, members)
         if known not in members:
-            hint = suggestion(member, members)
+            parties = self.parties()
+            if (known := as_known(member, parties)) in parties:
+                return parties[known]
+            hint = suggestion(member, list(dict.fromkeys([*members, *parties])))
             raise InvalidInput(f"there is no member {member!r}", hint=hint, code="unknown_member")
         return account_named(known)
 
@@ -233,6 +239,11 @@ def load_genesis(directory: Path) -> Genesis:
     try:
         return Genesis.decode(path.read_bytes())
     except FileNotFoundError:
+        if is_institution(directory):
+            hint = "Join one with: p2pledger node join NETWORK_FILE"
+            raise BadConfiguration(
+                "this institution is in no network yet", where=str(directory), hint=hint, code="not_joined"
+            ) from None
         raise BadConfiguration(
             "there is no cluster here",
             where=str(directory),

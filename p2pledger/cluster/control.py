@@ -20,7 +20,7 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.cluster.directory import ClusterState
+from p2pledger.cluster.directory import ClusterState, refuse_institution
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["SOCKET_FILE", "read_line", "request", "running_state", "socket_path"]
@@ -55,6 +55,7 @@ async def read_line(stream: trio.abc.ReceiveStream) -> dict[str, Any]:
 
 def running_state(directory: Path) -> ClusterState:
     """Who runs in this directory. InvalidInput ``not_running`` if nobody does, naming what was left behind."""
+    refuse_institution(directory)
     state = ClusterState.load(directory)
     if state is None or not state.supervisor.is_alive:
         left = (

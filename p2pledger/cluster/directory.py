@@ -31,16 +31,20 @@ from p2pledger.primitives.saved_text import json_of
 from p2pledger.storage.files import write_durably
 
 __all__ = [
+    "CARD_FILE",
     "ClusterState",
     "NodeState",
     "ProcessIdentity",
     "Usage",
     "is_cluster",
+    "is_institution",
     "refuse_foreign",
+    "refuse_institution",
     "trouble_of",
     "usage_of",
 ]
 
+CARD_FILE: Final = "card.toml"
 STATE_FILE: Final = "cluster.json"
 STATE_SCHEMA: Final = "p2pledger.cluster/1"
 _OWN_FILES: Final = frozenset(
@@ -212,8 +216,23 @@ def is_cluster(directory: Path) -> bool:
     return (directory / "genesis.bin").is_file()
 
 
+def is_institution(directory: Path) -> bool:
+    """Whether this is the directory of one institution (``institution.py``)."""
+    return (directory / CARD_FILE).is_file()
+
+
+def refuse_institution(directory: Path) -> None:
+    """BadConfiguration where a command for whole clusters meets the directory of one institution."""
+    if is_institution(directory):
+        hint = "Its commands are listed by: p2pledger node --help"
+        raise BadConfiguration(
+            "this is an institution, not a cluster", where=str(directory), hint=hint, code="no_cluster"
+        )
+
+
 def refuse_foreign(directory: Path) -> None:
     """BadConfiguration if the directory holds what no cluster put there: nothing of others is ever mixed in."""
+    refuse_institution(directory)
     if directory.exists() and not directory.is_dir():
         raise BadConfiguration(f"{directory} is not a directory", hint="Choose another with --directory")
     if not directory.exists() or is_cluster(directory):

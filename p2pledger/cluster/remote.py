@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
+from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Final
 
 import trio
 
 from p2pledger.api.client import CannotConnect, Client, NodeRefused, Place
-from p2pledger.api.ledger import all_decimals
-from p2pledger.cluster.consortium import Consortium, suggestion
+from p2pledger.api.ledger import all_decimals, named_accounts
+from p2pledger.cluster.consortium import DEPOSITORIES, Consortium, suggestion
 from p2pledger.cluster.control import running_state
-from p2pledger.cluster.directory import ClusterState, NodeState, trouble_of
+from p2pledger.cluster.directory import ClusterState, NodeState, is_institution, trouble_of
+from p2pledger.cluster.institution import Institution
+from p2pledger.cluster.reaching import reach
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.names import as_known, asset_text
 
 __all__ = ["Remote", "TableReader", "decimals_of", "heights_of", "issuer_of", "require_asset", "table_rows"]
 
@@ -24,12 +29,35 @@ _PAGE: Final = 1_000
 
 
 class Remote:
-    """A cluster that somebody else runs. BadConfiguration if there is none, InvalidInput if it is not running."""
+    """A cluster that somebody else runs, or the network of an institution. Only a cluster has a ``state``.
+
+    BadConfiguration if there is neither, InvalidInput if the cluster is not running.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.consortium = Consortium.load(directory)
-        self.state: ClusterState = running_state(directory)
+        self.consortium = replace(Consortium.load(directory), parties=cache(self._parties))
+        self.institution = Institution.load(directory) if is_institution(directory) else None
+        if self.institution is None:
+            self.state: ClusterState = running_state(directory)
+
+    def _parties(self) -> Mapping[str, bytes]:
+        async def ask() -> Mapping[str, bytes]:
+            async with self.connect() as client:
+                return await named_accounts(client)
+
+        with ThreadPoolExecutor(1) as thread:  # The caller may be inside a Trio run.
+            return thread.submit(trio.run, ask).result()
+
+    def payer(self, member: str) -> str:
+        """Who pays. Commands default to the first member of a cluster; an institution without that key pays itself."""
+        if self.institution is not None and member == DEPOSITORIES[0] and not self.if_here(member):
+            return self.institution.card.name
+        return member
+
+    def if_here(self, member: str) -> str:
+        """The member to ask as: this one if its key is here, else nobody in particular."""
+        return member if as_known(member, self.consortium.member_keys) in self.consortium.member_keys else ""
 
     def _nodes(self) -> tuple[NodeState, ...]:
         """As they are at the moment. They may all be gone and come back: whoever waits for an outcome waits on."""
@@ -43,6 +71,10 @@ class Remote:
         Who names no member asks as the operator of the node, with its key, and so reads everything. Where that key is
         not here, or the node is of an earlier version and refuses it, he asks as any member.
         """
+        if self.institution is not None:
+            async with reach(self.institution, self.consortium, member, node) as client:
+                yield client
+            return
         owner = member or next(iter(self.consortium.member_keys))
         keypair = self.consortium.keypair(owner)
         names = [state.name for state in self.state.nodes]

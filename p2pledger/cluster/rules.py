@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from p2pledger import core
-from p2pledger.cluster.consortium import node_directory
 from p2pledger.cluster.remote import Remote, table_rows
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.rules_in_force import RulesRow
@@ -46,10 +45,9 @@ async def rules_standing(remote: Remote, node: str = "") -> RulesStanding:
             rows = found[Table.RULES].items()
             activated = {int.from_bytes(key, "big"): RulesRow.decode(data).epoch for key, data in rows}
     if in_force == FIRST_RULES:
-        for seat in genesis.validators:
-            if (path := node_directory(remote.directory, seat.name) / RULES_FILE).is_file():
-                proposal = RulesProposal.load(path)
-                activated.setdefault(proposal.version, proposal.epoch)
+        for path in sorted(remote.directory.glob(f"nodes/*/{RULES_FILE}")):
+            proposal = RulesProposal.load(path)
+            activated.setdefault(proposal.version, proposal.epoch)
     epoch = Chainspec.of(genesis).epoch_of(height + 1)
     sets = {int.from_bytes(key, "big"): data for key, data in tables[Table.VALIDATORS].items()}
     present = ValidatorsRow.decode(sets[max(first for first in sets if first <= epoch)]).validators(epoch)

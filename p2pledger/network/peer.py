@@ -21,7 +21,7 @@ refused, when it does so repeatedly (``conduct.py``). The reason is logged. Nobo
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from hashlib import sha256
 from typing import Final
@@ -169,6 +169,8 @@ class Peer:
         self._beat_at_ms: int | None = None
         self._admission = Admission(genesis, keypair.public_key, self.node.is_validator)
         self._refused_questions = 0
+        self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
+        """Queries about the machine, not the ledger, by kind: the shell answers them."""
         self.now_ms = 0
         self._timer_ms: int | None = None
         self._out: list[Effect] = []
@@ -198,6 +200,11 @@ class Peer:
     def catching_up(self) -> bool:
         """Whether connected nodes have told, credibly, of a greater final height than this node's."""
         return self._talk.own_height < self._talk.believed_height()
+
+    @property
+    def believed_height(self) -> int:
+        """The final height of which connected nodes have told, credibly."""
+        return self._talk.believed_height()
 
     @property
     def connected_nodes(self) -> frozenset[bytes]:
@@ -485,6 +492,8 @@ class Peer:
                 self.obey(self.node.submit(session.number, request, transactions, self.now_ms))
             case Follow(wanted):
                 self.node.follow(session.number, wanted=wanted)
+            case Query() if message.kind in self.shell_queries:
+                self._answer(session, or_failed(message, partial(self.shell_queries[message.kind], message)))
             case Query() if message.kind in HEAVY:
                 self._work_out_answer(session, message)
             case Query():

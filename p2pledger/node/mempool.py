@@ -132,13 +132,16 @@ class Mempool:
     _queue: deque[_Group] = field(default_factory=deque)
     _by_client: dict[int, int] = field(default_factory=dict)
     _count: int = 0
+    capacity_bytes: int = 0
+    """0: ``CAPACITY_BYTES``."""
 
     def __len__(self) -> int:
         return self._count
 
     def has_room(self, client: int, size_bytes: int) -> bool:
         share = self._by_client.get(client, 0) + size_bytes
-        return self.size_bytes + size_bytes <= CAPACITY_BYTES and share * CLIENT_SHARE <= CAPACITY_BYTES
+        most = self.capacity_bytes or CAPACITY_BYTES
+        return self.size_bytes + size_bytes <= most and share * CLIENT_SHARE <= most
 
     def add(self, client: int, candidate: Candidate, now_ms: int) -> None:
         self.add_all(client, (candidate.data,), (candidate.signatures,), now_ms)

@@ -34,7 +34,7 @@ from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.node.archive import Archive, Recovery
 from p2pledger.node.chain import Entry
-from p2pledger.node.effects import Halt, Persist, Stage
+from p2pledger.node.effects import Admitted, Halt, Persist, Stage
 from p2pledger.node.epochs import Epochs
 from p2pledger.node.family import Family
 from p2pledger.node.followers import Followers
@@ -56,6 +56,7 @@ from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.records import BlockRecord, FinalRecord, ReceiptsRecord, Record
 from p2pledger.primitives.rules import ActivateRules
 from p2pledger.primitives.validators import Validators
@@ -100,6 +101,8 @@ class Node:
         self.has_news = False
         """Something has happened from which more may follow: ``proceed`` is wanted."""
         self.transactions_final = 0
+        self.is_read_only = False
+        """It takes nothing from clients and reports nothing, even where the others would take its batches."""
         self.index_port: int | None = None
         """Where clients find the index that is kept beside this node; 0: it is starting; None: there is none."""
         self._spec = Chainspec.of(genesis, faults)
@@ -169,6 +172,10 @@ class Node:
     def may_produce(self) -> bool:
         """Whether this node makes blocks when its engine asks for one. (Chain family: not before it was told to.)"""
         return self._family.may_produce
+
+    @property
+    def takes_submissions(self) -> bool:
+        return not self.is_read_only and self._intake.makes_batches
 
     @property
     def newest_finalisation(self) -> Certificate | None:
@@ -328,6 +335,8 @@ class Node:
     def submit(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[NodeEffect]:
         """Signed transactions from a client's session. The answer, ``Admitted``, comes after they were checked."""
         self.out.now_ms = now_ms
+        if self.is_read_only:
+            return [Admitted(client, request, (int(Reason.NOT_READY),) * len(transactions), 0)]
         self.has_news |= self._intake.submit(client, request, transactions)
         return self.out.take()
 
@@ -599,7 +608,7 @@ class Node:
 
     def _report(self, evidence: consensus.Evidence) -> None:
         """Let the ledger know who has contradicted itself."""
-        if self._intake.makes_batches:
+        if self.takes_submissions:
             report = self._reports.report(evidence.first, evidence.second, self.final_height)
             if report is not None:
                 self._intake.hand_in(report)

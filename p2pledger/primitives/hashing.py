@@ -11,8 +11,10 @@ __all__ = [
     "BATCH_TAG",
     "BLOCK_TAG",
     "COMMITMENT_TAG",
+    "CONTACT_TAG",
     "CONTRACT_TAG",
     "DRAFT_TAG",
+    "FOUNDING_TAG",
     "GENESIS_TAG",
     "HELLO_TAG",
     "KERNEL_TAG",
@@ -48,6 +50,8 @@ VOTE_TAG: Final = b"p2pl.vo1"
 VALIDATORS_TAG: Final = b"p2pl.vs1"
 ACCOUNT_TAG: Final = b"p2pl.ac1"
 GENESIS_TAG: Final = b"p2pl.ge1"
+FOUNDING_TAG: Final = b"p2pl.fo1"
+CONTACT_TAG: Final = b"p2pl.co1"
 HELLO_TAG: Final = b"p2pl.he1"
 SEAL_TAG: Final = b"p2pl.se1"
 KEY_ACCOUNT_TAG: Final = b"p2pl.ak1"

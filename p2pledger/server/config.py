@@ -6,6 +6,8 @@ config.json     name, where to listen, where the peers are
 never_voted     present until the first start: this key has never voted anywhere
 network.toml    what lies between the nodes, if config.json names it
 rules.json      the next rules version and who has approved it, if there is one
+contacts.json   where the validators listen; only in the node of an institution
+original        tells the files of such a validator from a copy
 votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      made by the node
 """
 
@@ -26,6 +28,7 @@ from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.saved_text import json_of, text_of, whole_number
+from p2pledger.server.contacts import host_and_port
 from p2pledger.storage.files import write_durably
 
 __all__ = [
@@ -46,6 +49,7 @@ __all__ = [
     "load_network",
     "manifest_text",
     "write_config",
+    "write_keypair",
     "write_node_directory",
 ]
 
@@ -62,8 +66,15 @@ _KINDS: Final = {
     str: "a text", int: "a whole number", dict: "an object", list: "a list", bool: "true or false",
 }  # fmt: skip
 """What a setting is, for whoever wrote something else."""
-_STORAGE: Final = {"from_snapshot": bool, "max_snapshot_mib": int, "keep_blocks": int}
-"""Settings that are written only where they differ from their defaults: an earlier release does not know them."""
+_CEILINGS: Final = {
+    "mempool_bytes": (2**22, 2**34),
+    "session_queue_bytes": (2**22, 2**30),
+    "max_sessions": (16, 1_024),
+    "workers": (1, 64),
+}
+_STORAGE: Final = ("from_snapshot", "max_snapshot_mib", "keep_blocks")
+_OPTIONAL: Final = (*_STORAGE, "address", "region", "read_only", "metrics", *_CEILINGS)
+"""Settings that are written only where they are not the default, since an earlier release does not know them."""
 _LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 
 
@@ -111,6 +122,22 @@ class ServerConfig:
     """The largest snapshot that the node fetches."""
     keep_blocks: int = 0
     """The node keeps at least so many of the newest blocks and prunes older ones; 0 keeps all (an archive)."""
+    address: str = ""
+    """HOST:PORT at which others reach this validator. It announces that to them."""
+    region: str = ""
+    """Where it stands; announced with the address."""
+    read_only: bool = False
+    """It takes no submission and never votes, even if its key has a seat."""
+    metrics: str = ""
+    """HOST:PORT at which /health and /metrics are served; nowhere if empty."""
+    mempool_bytes: int = 16_777_216
+    """Ceiling for transactions that are in no batch yet; 4 MiB at least."""
+    session_queue_bytes: int = 16_777_216
+    """Ceiling for what waits to be sent in one session; 4 MiB at least."""
+    max_sessions: int = 1_024
+    """Ceiling for sessions with nodes and clients together: 16 to 1,024."""
+    workers: int = 2
+    """Ceiling for threads that check batches, execute blocks and answer views: 1 to 64."""
 
     def check(self) -> ServerConfig:
         """BadConfiguration, naming the setting."""
@@ -139,6 +166,14 @@ class ServerConfig:
             raise BadConfiguration(f"degree must be 0, or 2 to 64, not {self.degree}")
         if self.seeds is not None and not self.degree:
             raise BadConfiguration("seeds need a degree", hint="It says with how many nodes there are to be sessions")
+        for name, (least, most) in _CEILINGS.items():
+            if not least <= getattr(self, name) <= most:
+                raise BadConfiguration(f"{name} must be {least} to {most}, not {getattr(self, name)}")
+        for name in ("address", "metrics"):
+            if getattr(self, name):
+                host_and_port(getattr(self, name), name)
+        if not self.region.isprintable() or len(self.region.encode()) > 64:
+            raise BadConfiguration(f"region {self.region!r} must be a name of 64 bytes at most")
         if self.log_level not in _LOG_LEVELS:
             raise BadConfiguration(
                 f"log_level {self.log_level!r} is not known", hint=f"Known: {', '.join(_LOG_LEVELS)}"
@@ -175,10 +210,10 @@ def write_config(config: ServerConfig) -> None:
     }
     if config.index:  # An earlier release does not know these.
         values |= {"index": True, "index_port": config.index_port}
-    defaults = ServerConfig(config.directory, "")
-    values |= {name: getattr(config, name) for name in _STORAGE if getattr(config, name) != getattr(defaults, name)}
     if config.seeds is not None:
         values["seeds"] = [list(seed) for seed in config.seeds]
+    defaults = ServerConfig(config.directory, "")
+    values |= {name: getattr(config, name) for name in _OPTIONAL if getattr(config, name) != getattr(defaults, name)}
     path, data = config.directory / CONFIG_FILE, (json.dumps(values, indent=2) + "\n").encode()
     if not path.exists() or path.read_bytes() != data:  # A write waits for the disk twice.
         write_durably(path, data)
@@ -207,8 +242,8 @@ def load_config(directory: Path) -> ServerConfig:
         "trace": bool,
         "index": bool,
         "index_port": int,
-        **_STORAGE,
     }
+    kinds |= {name: type(getattr(defaults, name)) for name in _OPTIONAL}
     if unknown := values.keys() - kinds.keys():
         raise BadConfiguration(f"setting {sorted(unknown)[0]!r} is unknown", where=str(path))
     for key, value in values.items():
@@ -231,9 +266,8 @@ def load_config(directory: Path) -> ServerConfig:
         values.get("index", defaults.index),
         values.get("index_port", defaults.index_port),
     )
-    config = replace(config, **{name: values[name] for name in _STORAGE if name in values})
     try:
-        return config.check()
+        return replace(config, **{name: values[name] for name in _OPTIONAL if name in values}).check()
     except BadConfiguration as error:
         error.where = str(path)
         raise
@@ -330,6 +364,12 @@ def load_keypair(directory: Path) -> Keypair:
     return keypair
 
 
+def write_keypair(directory: Path, keypair: Keypair) -> None:
+    """Write the node key, readable by its owner only."""
+    values = {"public_key": keypair.public_key.hex(), "seed": keypair.seed.hex()}
+    write_durably(directory / KEY_FILE, (json.dumps(values, indent=2) + "\n").encode(), mode=0o600)
+
+
 def write_node_directory(config: ServerConfig, genesis: Genesis, keypair: Keypair, *, never_voted: bool) -> None:
     """Make the directory of a node that has not run yet.
 
@@ -339,8 +379,7 @@ def write_node_directory(config: ServerConfig, genesis: Genesis, keypair: Keypai
     directory = config.directory
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     write_durably(directory / GENESIS_FILE, genesis.encode())
-    values = {"public_key": keypair.public_key.hex(), "seed": keypair.seed.hex()}
-    write_durably(directory / KEY_FILE, (json.dumps(values, indent=2) + "\n").encode(), mode=0o600)
+    write_keypair(directory, keypair)
     if never_voted:
         write_durably(directory / NEVER_VOTED_FILE, b"")
     write_config(config)

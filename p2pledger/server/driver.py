@@ -125,6 +125,7 @@ class Driver:
         mark: Callable[[Mark, Event], None] = lambda mark, event: None,
         dial: Callable[[Dial], None] = lambda dial: None,
         after_steps: Callable[[], None] = lambda: None,
+        workers: int = _WORKERS,
     ) -> None:
         self._peer = peer
         # A peer that somebody has written for an earlier release has the earlier name only.
@@ -152,7 +153,7 @@ class Driver:
         self._to_store = trio.Event()
         self._hurry = trio.Event()
         self._commit_done = trio.Event()
-        self._workers = trio.CapacityLimiter(_WORKERS)
+        self._workers = trio.CapacityLimiter(workers)
         self._halt: Halt | None = None
         self._is_stopping = False
         self.steps = 0

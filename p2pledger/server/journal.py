@@ -9,12 +9,13 @@ from __future__ import annotations
 import json
 import logging
 import logging.handlers
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-__all__ = ["Journal"]
+__all__ = ["Journal", "last_sentence"]
 
 _MAX_BYTES: Final = 16 * 1_048_576
 """Largest log file, before another one is begun."""
@@ -49,10 +50,14 @@ class Journal:
         self._handler.setFormatter(_Lines())
         self._logger = logging.Logger(path.parent.name, level=_LEVELS[level])
         self._logger.addHandler(self._handler)
+        self.listeners: list[Callable[[str, str, tuple[tuple[str, str | int], ...]], None]] = []
+        """They are told every line, whatever the level."""
 
     def write(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...] = ()) -> None:
         """Fields may not be called time, level or event: the line has those."""
         self._logger.log(_LEVELS.get(level, logging.ERROR), "%s", event, extra={"fields": dict(fields)})
+        for listener in self.listeners:
+            listener(level, event, fields)
 
     def crash(self, error: BaseException) -> None:
         """A bug: with its traceback, for the one who will look for it."""
@@ -63,3 +68,14 @@ class Journal:
         # What a full disk did not take is lost here as well: the error that ended the node must get out.
         with suppress(OSError):
             self._handler.close()
+
+
+def last_sentence(path: Path) -> str:
+    """The last event of a log, with its sentence; empty where there is none."""
+    try:
+        with path.open("rb") as file:
+            file.seek(max(0, path.stat().st_size - 65_536))
+            line = json.loads(file.read().splitlines()[-1])
+        return ": ".join(line[name] for name in ("event", "sentence") if name in line)
+    except (OSError, ValueError, IndexError, TypeError):
+        return ""

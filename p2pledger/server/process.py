@@ -26,11 +26,11 @@ from p2pledger.server.config import ServerConfig, load_config, write_config
 from p2pledger.server.open_files import raise_open_files
 from p2pledger.server.orders import Reporter, run_by_orders
 
-__all__ = ["main"]
+__all__ = ["SWITCH_S", "main"]
 
 _PR_SET_PDEATHSIG: Final = 1
 """Number of the option of prctl(2) that asks for a signal when the parent dies."""
-_SWITCH_S: Final = 0.001
+SWITCH_S: Final = 0.001
 """Time for which the stepping task keeps the interpreter while the thread of the disk wants it: votes wait for that
 one."""
 
@@ -78,7 +78,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if options.index and not config.index:
             config = replace(config, index=True)
             write_config(config)
-        sys.setswitchinterval(_SWITCH_S)
+        sys.setswitchinterval(SWITCH_S)
         trio.run(partial(_run, config, reporter, options.control_fd))
     except P2PLedgerError as error:
         return _explain(error, reporter)

@@ -7,8 +7,9 @@ from typing import Final
 
 from p2pledger.network.effects import CLIENT, Event, Received, SessionClosed, SessionOpened
 from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.validators import Validators
 
-__all__ = ["AGREEING", "Readiness"]
+__all__ = ["AGREEING", "Readiness", "hears_enough"]
 
 AGREEING: Final = ("simplex", "poa")
 """Engines that get nowhere without a quorum of validators."""
@@ -18,7 +19,7 @@ AGREEING: Final = ("simplex", "poa")
 class Readiness:
     """Whether this node hears enough others.
 
-    Where validators of the genesis have to agree (simplex, poa) it must hear a quorum of them; elsewhere one other
+    Where validators have to agree (simplex, poa) it must hear a quorum of them; elsewhere one other
     node will do, and none where there is none to be called. With a ``degree`` the others are heard through neighbours:
     half of as many will do, or all that there could be. A node counts when a frame of its has been stepped through:
     the first one tells its height, so before that nobody knows whether this node is behind.
@@ -30,6 +31,8 @@ class Readiness:
     degree: int = 0
     keys: dict[int, bytes] = field(default_factory=dict)
     heard: set[int] = field(default_factory=set)
+    validators: Validators | None = None
+    """Those of the present epoch; None: those of the genesis."""
 
     def saw(self, event: Event) -> None:
         match event:
@@ -46,11 +49,18 @@ class Readiness:
     @property
     def hears_enough(self) -> bool:
         heard = {self.keys[session] for session in self.heard if session in self.keys}
-        if self.genesis.engine not in AGREEING:
-            return self.is_alone or bool(heard)
-        if self.degree:
-            return 2 * len(heard) >= min(self.degree, len(self.genesis.validators) - 1)
-        validators = self.genesis.validator_set
-        weight = sum(seat.weight for seat in validators.members if seat.key in heard | {self.own_key})
-        # Who came later than the genesis hears the same quorum, or all those of the genesis are gone.
-        return weight >= validators.quorum or len(heard) >= len(validators)
+        if self.genesis.engine not in AGREEING and self.is_alone:
+            return True
+        validators = self.validators or self.genesis.validator_set
+        return hears_enough(self.genesis.engine, validators, self.own_key, heard, self.degree)
+
+
+def hears_enough(engine: str, validators: Validators, own_key: bytes, heard: set[bytes], degree: int) -> bool:
+    """The rule of ``Readiness``, for the keys that are heard."""
+    if engine not in AGREEING:
+        return bool(heard)
+    if degree:
+        return 2 * len(heard) >= min(degree, len(validators) - 1)
+    return (
+        sum(seat.weight for seat in validators.members if seat.key in heard or seat.key == own_key) >= validators.quorum
+    )

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
@@ -20,6 +20,7 @@ from p2pledger.network.effects import OBSERVER, VALIDATOR, Dial, Disconnect, Eve
 from p2pledger.network.handshake import LocalEnd
 from p2pledger.network.peer import Peer
 from p2pledger.network.transport import Sessions
+from p2pledger.network.transport.opening import LogLine
 from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.genesis import Genesis
@@ -28,6 +29,7 @@ from p2pledger.primitives.records import Record
 from p2pledger.primitives.rules import ActivateRules
 from p2pledger.server.addresses import Addresses
 from p2pledger.server.archive import StoreArchive, recovery_of
+from p2pledger.server.attendant import Attendant
 from p2pledger.server.clock import Clock
 from p2pledger.server.config import (
     LOG_FILE,
@@ -38,9 +40,12 @@ from p2pledger.server.config import (
     load_keypair,
     load_network,
 )
+from p2pledger.server.contacts import Contacts
 from p2pledger.server.driver import Driver
+from p2pledger.server.exchange import with_contacts
 from p2pledger.server.index.beside import keep_index
 from p2pledger.server.journal import Journal
+from p2pledger.server.original import require_original
 from p2pledger.server.pruning import Pruner, in_background
 from p2pledger.server.readiness import Readiness
 from p2pledger.server.retention import RetainingArchive
@@ -65,12 +70,13 @@ async def serve(
     *,
     make_peer: MakePeer | None = None,
     unix_time: Callable[[], float] | None = None,
+    echo: LogLine | None = None,
     task_status: trio.TaskStatus[RunningServer] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run a node until ``RunningServer.stop``, which ``task_status`` hands out as soon as it listens.
 
     NodeStopped when it cannot keep its promises any more; BadConfiguration, DirectoryInUse and other errors of the
-    store when it cannot start. They are written to the log of the node as well.
+    store when it cannot start. They are written to the log of the node as well. ``echo`` is told each line of it.
     """
     log = config.directory / LOG_FILE
     try:
@@ -78,10 +84,13 @@ async def serve(
     except OSError as refused:
         why = refused.strerror or str(refused)
         raise BadConfiguration("the log cannot be written", where=str(log), why=why) from None
+    if echo is not None:
+        journal.listeners.append(echo)
     try:
         clock = Clock() if unix_time is None else Clock(unix_time)
-        async with _opened(config, journal, clock, make_peer) as node:
-            await node.run(task_status)
+        async with _opened(with_contacts(config), journal, clock, make_peer) as node:
+            # From here on the contacts change, and the attendant says whom to call.
+            await replace(node, config=config).run(task_status)
     except BaseExceptionGroup as group:
         # Exactly one reason is an answer; anything else is a bug, and its traceback is kept.
         error = _only_reason(group)
@@ -139,12 +148,17 @@ class _Node:
         journal, genesis, peer, tracer = self.journal, self.genesis, self.peer, self.tracer
         readiness, ready = Readiness(genesis, self.keypair.public_key, self._is_alone, self.config.degree), trio.Event()
         nursery: trio.Nursery
+        attendant = None
+        if isinstance(peer, Peer):
+            attendant = Attendant(peer, self.config, journal, may_vote=self.store.may_vote, now_ms=self.clock.now_ms())
 
         def saw(event: Event) -> None:
             if not ready.is_set():
                 readiness.saw(event)
 
         def after_steps() -> None:
+            if not ready.is_set() and isinstance(peer, Peer):
+                readiness.validators = peer.node.validators
             if not ready.is_set() and readiness.hears_enough and not peer.status().catching_up:
                 ready.set()
                 journal.write("info", "ready", (("height", peer.final_height),))
@@ -185,14 +199,17 @@ class _Node:
             mark=(lambda mark, event: None) if tracer is None else tracer.note,
             dial=dial,
             after_steps=after_steps,
+            workers=self.config.workers,
         )
         sessions = Sessions(
             LocalEnd(genesis.hash, self.keypair, VALIDATOR if self._may_produce else OBSERVER, self.config.name),
             NodeCertificate.fresh(),
-            admit=peer.admit,
+            admit=peer.admit if attendant is None else attendant.exchange.admit,
             deliver=driver.deliver,
             log=journal.write,
             clock_us=None if tracer is None else clock_us,
+            queue_limit_bytes=self.config.session_queue_bytes,
+            max_sessions=self.config.max_sessions,
         )
         if self.shaper.is_needed:
             sessions.shape(self.shaper.link_of)
@@ -216,6 +233,8 @@ class _Node:
                 journal.write("info", "listening", (("host", self.config.listen_host), ("port", port)))
                 votes = self._may_produce and self.store.may_vote
                 running = RunningServer(port, votes, peer, sessions, driver, ready, self.clock, self.shaper)
+                if attendant is not None:
+                    await attendant.start(nursery, running)
                 task_status.started(running)
                 await driver.run()
             finally:
@@ -238,6 +257,8 @@ class _Node:
     @property
     def _may_produce(self) -> bool:
         """Whether the genesis lets this node take part: by a seat, by a stake, or by work where anybody may."""
+        if self.config.read_only:
+            return False
         key, genesis = self.keypair.public_key, self.genesis
         if genesis.validator_set.signer_of(key) is not None or any(stake.key == key for stake in genesis.stakes):
             return True
@@ -257,7 +278,8 @@ async def _opened(
 ) -> AsyncIterator[_Node]:
     """The node of a directory, with everything that was final when it last ended."""
     genesis, keypair = load_genesis(config.directory), load_keypair(config.directory)
-    shaper = Shaper(load_network(config), genesis, config.name)
+    contacts = Contacts.load(config.directory) or Contacts()
+    shaper = Shaper(load_network(config), genesis, config.name, contacts.by_key.values())
     who = (("name", config.name), ("key", keypair.public_key.hex()), ("network", genesis.network_id.hex()))
     journal.write("info", "starting", (*who, ("core", core.description())))
     async with _opened_store(config, genesis, keypair, journal) as store:
@@ -281,6 +303,8 @@ async def _opened(
 
         def recover() -> PeerFace:
             recovery = with_snapshot(store, snapshots, recovery_of(store), journal)
+            if config.read_only:
+                recovery = replace(recovery, may_vote=False)
             if make_peer is not None:
                 return make_peer(genesis, keypair, config.name, archive, recovery)
             return Peer(
@@ -340,6 +364,8 @@ async def _opened_store(
     try:
         # From here on the vote log itself remembers; a declaration that outlived it would be a lie one day.
         await trio.to_thread.run_sync(remove_durably, never_voted)
+        if store.may_vote and not config.read_only:
+            require_original(config.directory)
         for note in store.notes:
             journal.write("warning", "store_note", (("sentence", note),))
         yield store

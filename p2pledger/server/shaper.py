@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterable
 
 from p2pledger.network.effects import CLIENT, Identity
 from p2pledger.network.shaping import Link
 from p2pledger.network.topology import NodeLinks, Topology, Trouble
 from p2pledger.primitives.genesis import Genesis
+from p2pledger.server.contacts import Contact
 
 __all__ = ["Shaper"]
 
 
 class Shaper:
-    """The links of a node to others, by their names in the genesis, else by those that they tell."""
+    """The links of a node to others, by their names in the genesis or its contacts, else by those that they tell."""
 
-    def __init__(self, topology: Topology | None, genesis: Genesis, name: str) -> None:
+    def __init__(self, topology: Topology | None, genesis: Genesis, name: str, later: Iterable[Contact] = ()) -> None:
         self.is_needed = topology is not None
-        self._names = {seat.key: seat.name for seat in genesis.validators}
+        self._names = {seat.key: seat.name for seat in genesis.validators} | {one.key: one.name for one in later}
         topology = Topology() if topology is None else topology
         chance = random.Random(f"{genesis.network_id.hex()} {name}")
         self._links = NodeLinks(topology, name, chance)

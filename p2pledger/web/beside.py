@@ -17,6 +17,7 @@ from typing import Final
 
 import trio
 
+from p2pledger.cluster.directory import is_institution
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.server.config import CONFIG_FILE, load_config
 
@@ -49,6 +50,8 @@ def folder_of(directory: Path, node: str = "") -> Path:
             return folder
     what = f"no node {f'called {node} ' if node else ''}keeps an index here"
     hint = f"Start the cluster with one: p2pledger cluster up --index --directory {directory}"
+    if is_institution(directory):
+        hint = "Set index to true in the node's config.json, and start it again"
     raise InvalidInput(what, where=str(directory), hint=hint, code="no_index")
 
 

@@ -87,6 +87,7 @@ class Sessions:
         log: LogLine,
         queue_limit_bytes: int = QUEUE_LIMIT_BYTES,
         clock_us: Callable[[], int] | None = None,
+        max_sessions: int = MAX_SESSIONS,
     ) -> None:
         """``clock_us``: hand out ``TimedReceived``, with the times of a frame's first and last bytes by this clock."""
         self._local = local
@@ -96,6 +97,7 @@ class Sessions:
         self._log = log
         self._queue_limit_bytes = queue_limit_bytes
         self._clock_us = clock_us
+        self._max_sessions = max_sessions
         self._link_of: LinkOf | None = None
         self._numbers = count(1)
         self._sessions: dict[int, Session] = {}
@@ -266,10 +268,10 @@ class Sessions:
             if key < self._local.keypair.public_key:
                 # That one dials, if it knows this node's address.
                 await trio.sleep(_COURTESY_S)
-                if key in self._taken:
-                    with trio.move_on_after(_LAST_RETRY_S):
-                        await self._one_ended.wait()
-                    continue
+            if key in self._taken:
+                with trio.move_on_after(_COURTESY_S):
+                    await self._one_ended.wait()
+                continue
             try:
                 raw = await connect(address)
                 await self._converse(raw, is_server=False, expected_key=key, called=address)
@@ -317,7 +319,8 @@ class Sessions:
         def admit(identity: Identity) -> tuple[str, str] | None:
             if met is not None:
                 met.append(identity.node_key)
-            if len(self._sessions) >= MAX_SESSIONS - (_KEPT_FOR_DIALLED if is_server else 0):
+            kept = min(_KEPT_FOR_DIALLED, self._max_sessions // 4) if is_server else 0
+            if len(self._sessions) >= self._max_sessions - kept:
                 return "too_many_sessions", f"{len(self._sessions)} sessions are open here"
             if identity.node_key in self._shunned:
                 return _SHUNNED

@@ -1,0 +1,181 @@
+"""Backups of an institution, and the new node key that a restored node gets.
+
+A backup is a ZIP file of its public files, its block log and snapshots, and its own queues. It holds no key and no
+vote log. So what is restored cannot vote with the old key: a vote log from yesterday would let it vote a second time,
+and differently, in views of today.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import zipfile
+import zlib
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory, mkdtemp
+from typing import IO, Final
+
+from p2pledger.cluster.consortium import load_genesis
+from p2pledger.cluster.institution import Institution, filling
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.server.config import (
+    KEY_FILE,
+    NEVER_VOTED_FILE,
+    SNAPSHOTS_FOLDER,
+    load_config,
+    write_config,
+    write_keypair,
+)
+from p2pledger.server.contacts import Contacts, host_and_port
+from p2pledger.server.original import mark_original
+from p2pledger.storage.copies import checked_height, copy_database, hand_over
+from p2pledger.storage.files import remove_durably, sync_directory
+from p2pledger.storage.tables import CHAIN_FILE, VOTES_FILE
+
+__all__ = ["back_up", "rekey", "restore"]
+
+_MANIFEST: Final = "backup.json"
+_SCHEMA: Final = "p2pledger.backup/1"
+_KEPT: Final = re.compile(
+    r"card\.toml|genesis\.bin|network\.json|audit-exceptions\.db|messages/(settings\.toml|\w+\.db)"
+    r"|nodes/[^./][^/]*/(genesis\.bin|(config|contacts|rules)\.json|network\.toml|chain\.db"
+    r"|snapshots/\d+\.snapshot|drafts/\w+/\w+\.draft)"
+)
+"""The only paths that go into a backup, and the only ones that come out of one."""
+
+
+def back_up(institution: Institution, path: Path) -> int:
+    """Writes a new file, whole or not at all, while the node runs or not. Returns the final height in it."""
+    directory, folder = institution.directory, institution.folder
+    network_id, height = load_genesis(directory).network_id, 0
+    if path.exists():
+        raise InvalidInput(f"{path} exists", hint="A backup is never overwritten: choose another file", code="exists")
+    if not path.parent.is_dir():
+        raise InvalidInput(f"{path.parent} is not a directory", code="no_directory")
+    with ExitStack() as stack:
+        scratch = Path(stack.enter_context(TemporaryDirectory(prefix=f"{path.name}.partial-", dir=path.parent)))
+        files: dict[Path, IO[bytes]] = {}
+
+        def hold_snapshots() -> None:
+            # The node deletes old ones, and a pruned block log is useless without its own. An open file stays.
+            for found in set((folder / SNAPSHOTS_FOLDER).glob("*.snapshot")) - files.keys():
+                with suppress(FileNotFoundError):
+                    files[found] = stack.enter_context(found.open("rb"))
+
+        hold_snapshots()
+        if (folder / CHAIN_FILE).exists():
+            copy_database(folder / CHAIN_FILE, scratch / CHAIN_FILE, hold_snapshots)
+            height = checked_height(scratch)
+            files[folder / CHAIN_FILE] = stack.enter_context((scratch / CHAIN_FILE).open("rb"))
+        with (scratch / "backup").open("wb") as out:
+            os.fchmod(out.fileno(), 0o600)  # It holds everybody's books.
+            with zipfile.ZipFile(out, "w") as archive:
+                about = {"schema": _SCHEMA, "name": folder.name, "network": network_id.hex(), "height": height}
+                archive.writestr(_MANIFEST, json.dumps(about))
+                for source, file in files.items():
+                    _add(archive, source.relative_to(directory), file)
+                for source in _small_files(directory):
+                    copy = source
+                    if source.suffix == ".db":
+                        copy_database(source, copy := scratch / source.name)
+                    with copy.open("rb") as file:
+                        _add(archive, source.relative_to(directory), file)
+            out.flush()
+            os.fsync(out.fileno())
+        (scratch / "backup").rename(path)
+    sync_directory(path.parent)
+    return height
+
+
+def _small_files(directory: Path) -> Iterator[Path]:
+    for pattern in ("*", "messages/*", "nodes/*/*", "nodes/*/drafts/*/*"):
+        for path in sorted(directory.glob(pattern)):
+            if path.name != CHAIN_FILE and _KEPT.fullmatch(path.relative_to(directory).as_posix()):
+                yield path
+
+
+def _add(archive: zipfile.ZipFile, name: Path, file: IO[bytes]) -> None:
+    with archive.open(name.as_posix(), "w", force_zip64=True) as entry:
+        shutil.copyfileobj(file, entry)
+
+
+def restore(
+    path: Path, directory: Path, *, address: str = "", listen: str = "", member_key: Path | None = None
+) -> tuple[Institution, int]:
+    """An institution in a new directory, with a new node key; and the height that it has.
+
+    BadConfiguration ``bad_backup``, or DamagedStore; the directory is empty then.
+    """
+    with filling(directory):
+        try:
+            _unpack(path, directory)
+        except (zipfile.BadZipFile, zlib.error, EOFError, KeyError, TypeError, ValueError, RuntimeError) as error:
+            what, hint = "this is no backup, or it is damaged", "Take another one"
+            raise BadConfiguration(what, where=str(path), why=str(error), hint=hint, code="bad_backup") from None
+        institution = Institution.load(directory)
+        institution.network()
+        folder, config = institution.folder, load_config(institution.folder)
+        height = checked_height(folder) if (folder / CHAIN_FILE).exists() else 0
+        if address or listen:
+            host, port = host_and_port(listen or address)
+            config = replace(config, address=address or config.address, listen_host=host, listen_port=port)
+            write_config(config)
+        institution = replace(institution, card=replace(institution.card, address=config.address).check())
+        institution.member_key_file.parent.mkdir(mode=0o700)
+        if member_key is not None:
+            institution.take_member_key(member_key)
+        return rekey(institution), height
+
+
+def _unpack(path: Path, directory: Path) -> None:
+    with zipfile.ZipFile(path) as archive:
+        with archive.open(_MANIFEST) as file:
+            if (schema := json.loads(file.read(4_096))["schema"]) != _SCHEMA:
+                raise ValueError(f"its schema is {schema!r}, not {_SCHEMA!r}")
+        entries = [entry for entry in archive.infolist() if entry.filename != _MANIFEST]
+        if (needed := sum(entry.file_size for entry in entries)) > shutil.disk_usage(directory).free:
+            what = f"the disk has no room for {needed:,} bytes"
+            raise InvalidInput(what, where=str(directory), code="file_system")
+        for entry in entries:
+            if not _KEPT.fullmatch(entry.filename):
+                raise ValueError(f"{entry.filename!r} belongs into no backup")
+            target = directory / entry.filename
+            target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with archive.open(entry) as file, target.open("xb") as out:
+                shutil.copyfileobj(file, out)
+                out.flush()
+                os.fsync(out.fileno())
+        for parent in {parent for entry in entries for parent in Path(entry.filename).parents}:
+            sync_directory(directory / parent)
+
+
+def rekey(institution: Institution) -> Institution:
+    """Gives a stopped node a new key, and keeps its blocks. The old key and vote log move to ``retired-*/``.
+
+    If it is interrupted, the node cannot vote with the old key, and calling it again finishes the work.
+    """
+    folder, network_id = institution.folder, load_genesis(institution.directory).network_id
+    keypair, old_key = Keypair.from_seed(os.urandom(32)), institution.card.node_key
+    with institution.stopped():
+        contacts = Contacts.load(folder) or Contacts()
+        if old := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*")]:
+            retired = Path(mkdtemp(prefix=f"retired-{old_key[:8]}-", dir=folder))
+            for file in old:
+                file.rename(retired / file.name)
+            sync_directory(retired)
+            sync_directory(folder)
+        remove_durably(folder / NEVER_VOTED_FILE)
+        contacts.by_key.pop(bytes.fromhex(old_key), None)
+        contacts.save(folder)
+        hand_over(folder, network_id, keypair.public_key)
+        institution = replace(institution, card=replace(institution.card, node_key=keypair.public_key.hex()))
+        institution.save_card()
+        write_keypair(folder, keypair)
+        mark_original(folder)
+    return institution

@@ -1,0 +1,102 @@
+"""What ``node status`` and ``node invite`` ask of a running network."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.api.client import CannotConnect, Place, RequestFailed
+from p2pledger.api.questions import Questions
+from p2pledger.cluster.consortium import load_genesis, node_directory
+from p2pledger.cluster.institution import Institution
+from p2pledger.cluster.network_file import NetworkFile
+from p2pledger.cluster.reaching import health_of, other_places
+from p2pledger.cluster.remote import HOST, Remote
+from p2pledger.cluster.rules import rules_standing
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.server.config import load_config, load_keypair
+from p2pledger.server.contacts import Contact, Contacts
+from p2pledger.server.exchange import root_after
+from p2pledger.server.health import Health
+from p2pledger.server.journal import last_sentence
+
+__all__ = ["PeerLine", "invitation", "status_of"]
+
+_PATIENCE_S: Final = 6.0
+
+
+@dataclass(frozen=True, slots=True)
+class PeerLine:
+    """Another validator. ``root``: ``same`` or ``differs`` at the lower of the two heights, or ``unknown``."""
+
+    name: str
+    address: str
+    region: str
+    height: int | None = None
+    root: str = "unknown"
+    trouble: str = "no answer"
+
+
+async def status_of(institution: Institution, *, compare: bool) -> tuple[Health, list[PeerLine]]:
+    """The health of its node; with ``compare``, the other validators too. CannotConnect ``not_running``."""
+    genesis, keypair = load_genesis(institution.directory), load_keypair(institution.folder)
+    contacts = {one.key: one for one in institution.contacts()}
+    name, own, lines = institution.card.name, institution.place(), list[PeerLine]()
+
+    async def ask(place: Place) -> None:
+        contact = contacts[place.node_key or b""]
+        line = PeerLine(contact.name, contact.address, contact.region)
+        with trio.move_on_after(_PATIENCE_S):
+            try:
+                async with Questions.connect(
+                    place.host, place.port, genesis, keypair, name=name, node_key=place.node_key
+                ) as other:
+                    height = (await other.status()).final_height
+                    roots = {await root_after(one, min(height, health.height)) for one in (node, other)}
+                    root = "unknown" if None in roots else "same" if len(roots) == 1 else "differs"
+                    line = replace(line, height=height, root=root, trouble="")
+            except P2PLedgerError as error:
+                line = replace(line, trouble=error.why or error.what)
+        lines.append(line)
+
+    try:
+        async with Questions.connect(own.host, own.port, genesis, keypair, name=name, node_key=own.node_key) as node:
+            health = await health_of(node)
+            async with trio.open_nursery() as nursery:
+                for _, place in other_places(institution) if compare else ():
+                    if place.node_key in contacts:
+                        nursery.start_soon(ask, place)
+    except CannotConnect as error:
+        last = last_sentence(institution.folder / "node.log")
+        raise CannotConnect(
+            f"node {name} does not listen",
+            where=error.where,
+            why=f"its log ends with {last}" if last else "it has never run",
+            hint="Unless it is still starting: p2pledger node run",
+            code="not_running",
+        ) from None
+    return health, sorted(lines, key=lambda line: line.name)
+
+
+async def invitation(directory: Path) -> NetworkFile:
+    """A network file with the validators of today, from an institution or a running cluster."""
+    remote = Remote(directory)
+    genesis = remote.consortium.genesis
+    if remote.institution is not None:
+        network, contacts = remote.institution.network(), Contacts.of(remote.institution.contacts())
+    else:
+        nodes = [node for node in remote.state.nodes if node.port]
+        contacts = Contacts.of(Contact(bytes.fromhex(node.key), node.name, HOST, node.port) for node in nodes)
+        degree = load_config(node_directory(directory, remote.state.nodes[0].name)).degree
+        network = NetworkFile(genesis, (), degree=degree)
+    async with remote.connect() as client:
+        with suppress(RequestFailed):  # a node of an earlier version
+            for values in await client.query("contacts"):
+                contacts.learn(Contact.decode(values), genesis.network_id)
+    standing = await rules_standing(remote)
+    seated = [one for one in contacts.by_key.values() if standing.validators.signer_of(one.key) is not None]
+    return replace(network, nodes=tuple(seated), height=standing.height)

@@ -1,0 +1,131 @@
+"""How a node is doing, in one word and one sentence.
+
+voting        it has a seat, hears a quorum and has caught up; or it produces blocks by work or stake
+following     it has caught up, and is not meant to vote
+waiting       the network has not admitted it, or has given it no seat
+connecting    it hears too few validators
+catching_up   the others have final blocks that it lacks
+observing     it has a seat, but has lost its vote log and does not vote
+stalled       work has waited for half a minute or more, and no block has become final
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+import trio
+
+from p2pledger.ledger.tables import Table
+from p2pledger.network.peer import Peer
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.server.config import ServerConfig
+from p2pledger.server.readiness import AGREEING, hears_enough
+
+__all__ = ["HEALTHY", "STATES", "Health", "Monitor"]
+
+HEALTHY: Final = ("voting", "following")
+STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", "stalled")
+_NOT_ADMITTED: Final = ("stranger", "not_a_validator", "not_entitled")
+_REFUSAL_HOLDS_S: Final = 15.0
+_STALLED_S: Final = 30.0
+_SLACK_BLOCKS: Final = 8
+"""How far a node that has caught up once may be behind. Under load somebody is always a block ahead."""
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """``state`` is one of ``STATES``. ``unheard``: the names of the validators with which there is no session."""
+
+    state: str
+    sentence: str
+    height: int
+    network_height: int
+    state_root: str
+    epoch: int
+    validators: int
+    unheard: tuple[str, ...]
+    takes_submissions: bool
+
+    @property
+    def is_healthy(self) -> bool:
+        return self.state in HEALTHY
+
+
+class Monitor:
+    """Judges one node when asked. ``least_height``: how far the network is known to be."""
+
+    def __init__(self, peer: Peer, config: ServerConfig, *, may_vote: bool, least_height: int) -> None:
+        self._peer = peer
+        self._config = config
+        self._may_vote = may_vote
+        self._least_height = least_height
+        self._refused_s = float("-inf")
+        self._has_caught_up = False
+        self._stuck: tuple[int, float] | None = None
+        """At which height and time it was first seen with unfinished work."""
+        self.logged = Counter[str]()
+        """Lines of the log by level."""
+
+    def heard(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
+        """A line of the node's log."""
+        self.logged[level] += 1
+        if event == "session_refused_by_peer" and dict(fields)["code"] in _NOT_ADMITTED:
+            self._refused_s = trio.current_time()
+
+    def health(self) -> Health:
+        peer, node = self._peer, self._peer.node
+        heard = {key for key, session in peer.nodes.items() if session.has_spoken}
+        present = heard | {node.keypair.public_key}
+        unheard = tuple(sorted(seat.name for seat in node.validators.members if seat.key not in present))
+        network_height = max(node.final_height, peer.believed_height, self._least_height)
+        return Health(
+            *self._judge(heard, unheard, network_height),
+            height=node.final_height,
+            network_height=network_height,
+            state_root=node.final_outcome.state_root.hex(),
+            epoch=node.validators.epoch,
+            validators=len(node.validators),
+            unheard=unheard,
+            takes_submissions=node.takes_submissions,
+        )
+
+    def _judge(self, heard: set[bytes], unheard: tuple[str, ...], network_height: int) -> tuple[str, str]:
+        genesis, node = self._peer.genesis, self._peer.node
+        key, height = node.keypair.public_key, node.final_height
+        has_seat = node.validators.signer_of(key) is not None
+        stuck_s = self._stuck_s()
+        if not heard and trio.current_time() - self._refused_s < _REFUSAL_HOLDS_S:
+            return "waiting", "the validators do not admit this node until it is voted in"
+        if heard and network_height - height > (_SLACK_BLOCKS if self._has_caught_up else 0):
+            return "catching_up", f"height {height:,} of {network_height:,} ({100 * height // network_height} %)"
+        is_alone = has_seat and len(node.validators) == 1
+        is_enough = hears_enough(genesis.engine, node.validators, key, heard, self._config.degree)
+        if not is_alone and not (heard and is_enough):
+            return "connecting", f"it hears too few validators; missing: {', '.join(unheard)}"
+        self._has_caught_up = True
+        parameters = genesis.parameters
+        usual_ms = parameters.view_timeout_cap_ms
+        if genesis.engine != "simplex":
+            usual_ms = 4 * parameters.finality_depth * parameters.slot_ms
+        if stuck_s > max(_STALLED_S, 2 * usual_ms / 1_000):
+            return "stalled", f"work is waiting, and no block has become final since height {height:,}"
+        if self._config.read_only:
+            return "following", "it checks every block, takes no submission and never votes"
+        if genesis.engine in AGREEING and not has_seat:
+            if node.is_validator(key):
+                return "waiting", "it has no seat in this epoch; a vote on its seat takes effect with an epoch"
+            return "waiting", "it has no seat until it is voted in"
+        if genesis.engine in ("pos", "dpos") and node.final_version.get(Table.STAKED, key) is None:
+            return "following", "it produces no blocks, since nothing is staked on its key"
+        if not self._may_vote:
+            return "observing", "its vote log was lost; give it a new key with: p2pledger node rekey"
+        return "voting", "it takes part in consensus"
+
+    def _stuck_s(self) -> float:
+        if self._peer.at_rest:
+            self._stuck = None
+            return 0.0
+        if self._stuck is None or self._stuck[0] != self._peer.final_height:
+            self._stuck = self._peer.final_height, trio.current_time()
+        return trio.current_time() - self._stuck[1]

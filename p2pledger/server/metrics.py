@@ -1,0 +1,145 @@
+"""``/health`` and ``/metrics`` over HTTP, the latter in the text format 0.0.4 of Prometheus.
+
+The node's own loop answers, so a node that hangs does not look healthy. Nothing here tells of accounts or trades.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Final
+
+import h11
+import trio
+
+from p2pledger.network.queries import NodeStatus
+from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.server.contacts import host_and_port
+from p2pledger.server.health import STATES, Health
+from p2pledger.server.running import Stats
+
+__all__ = ["Sample", "exposition", "serve_metrics"]
+
+_MOST_CONNECTIONS: Final = 16
+_MOST_REQUEST_BYTES: Final = 8_192
+_PATIENCE_S: Final = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    """One moment of a node. ``header`` is that of its newest final block."""
+
+    health: Health
+    status: NodeStatus
+    stats: Stats
+    header: Header
+    logged: Mapping[str, int]
+    directory: Path
+
+
+def exposition(sample: Sample) -> str:
+    """All metrics. A name that ends in ``_total`` is a counter since the start of the process."""
+    health, status, stats, header = sample.health, sample.status, sample.stats, sample.header
+    lines: list[str] = []
+
+    def add(name: str, about: str, values: float | Mapping[str, float], prefix: str = "p2pledger_") -> None:
+        name = prefix + name
+        lines.extend((f"# HELP {name} {about}", f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}"))
+        rows = values if isinstance(values, Mapping) else {"": values}
+        lines.extend(f"{name}{labels} {value}" for labels, value in rows.items())
+
+    who = _labels(name=status.name, network=header.network_id.hex(), engine=status.engine)
+    add("node_info", "Name, network and engine of the node.", {who: 1})
+    add("healthy", "1 while the node is voting or following.", int(health.is_healthy))
+    add("state", "1 for the state that it is in.", {_labels(state=one): int(one == health.state) for one in STATES})
+    add("final_height", "Height of its newest final block.", health.height)
+    add("network_height", "Final height that the other validators claim.", health.network_height)
+    add("final_block_timestamp_seconds", "Time of that block. An idle network makes none.", header.time_ms / 1_000)
+    add("view", "View or slot of the engine.", status.view)
+    add("epoch", "Present epoch.", health.epoch)
+    add("rules_version", "Rules version of its newest final block.", header.protocol_version)
+    add("validators", "Validators of this epoch.", health.validators)
+    add("validators_unheard", "Other validators with which it has no session.", len(health.unheard))
+    sessions = {_labels(kind="node"): status.validators_connected, _labels(kind="client"): status.clients_connected}
+    add("sessions", "Open sessions.", sessions)
+    add("mempool_bytes", "Transactions that are in no batch yet.", status.mempool_bytes)
+    add("held_batches", "Batches that are not final yet.", status.held_batches)
+    add("transactions_total", "Transactions that became final.", status.transactions_final)
+    add("reorganisations_total", "Changes to another branch.", status.forks)
+    add("dropped_batches_total", "Batches dropped because a lane was full.", status.batches_dropped)
+    add("dropped_frames_total", "Frames dropped because a queue was full.", stats.dropped_frames)
+    add("peer_offences_total", "Messages that no honest node sends.", status.offences)
+    add("received_bytes_total", "Bytes received in sessions.", stats.bytes_in)
+    add("sent_bytes_total", "Bytes sent in sessions.", stats.bytes_out)
+    add("commits_total", "Groups of records synced to the disk.", stats.commits)
+    levels = {_labels(level=level): sample.logged.get(level, 0) for level in ("warning", "error")}
+    add("log_lines_total", "Warnings and errors logged.", levels)
+    with suppress(OSError):
+        add("disk_free_bytes", "Free space on the disk of its directory.", shutil.disk_usage(sample.directory).free)
+        add("chain_bytes", "Size of chain.db.", (sample.directory / "chain.db").stat().st_size)
+    add("cpu_seconds_total", "Processor time used.", stats.cpu_s, "process_")
+    add("resident_memory_bytes", "Resident memory.", round(stats.rss_mib * 2**20), "process_")
+    return "\n".join(lines) + "\n"
+
+
+def _labels(**labels: str) -> str:
+    escapes = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
+    return "{" + ",".join(f'{name}="{value.translate(escapes)}"' for name, value in labels.items()) + "}"
+
+
+async def serve_metrics(address: str, sample: Callable[[], Sample], *, task_status: trio.TaskStatus[None]) -> None:
+    """Answers until it is cancelled, one request a connection. InvalidInput ``cannot_listen``."""
+    host, port = host_and_port(address)
+    try:
+        listeners = await trio.open_tcp_listeners(port, host=host)
+    except OSError as error:
+        why, hint = error.strerror or str(error), "Change the setting metrics in config.json"
+        raise InvalidInput(f"cannot listen on {address}", why=why, hint=hint, code="cannot_listen") from None
+    places = trio.Semaphore(_MOST_CONNECTIONS)
+
+    async def answer(stream: trio.SocketStream) -> None:
+        with stream.socket, trio.move_on_after(_PATIENCE_S), suppress(trio.BrokenResourceError, h11.ProtocolError):
+            await _answer(stream, sample)
+        places.release()
+
+    async def accept(listener: trio.SocketListener) -> None:
+        with listener.socket:
+            while True:
+                await places.acquire()  # Further callers wait in the kernel's queue.
+                try:
+                    nursery.start_soon(answer, await listener.accept())
+                except OSError:  # No file descriptor is left.
+                    places.release()
+                    await trio.sleep(0.1)
+
+    async with trio.open_nursery() as nursery:
+        for listener in listeners:
+            nursery.start_soon(accept, listener)
+        task_status.started()
+
+
+async def _answer(stream: trio.SocketStream, sample: Callable[[], Sample]) -> None:
+    connection = h11.Connection(h11.SERVER, max_incomplete_event_size=_MOST_REQUEST_BYTES)
+    while (request := connection.next_event()) is h11.NEED_DATA:
+        connection.receive_data(await stream.receive_some(_MOST_REQUEST_BYTES))
+    if not isinstance(request, h11.Request):
+        return
+    code, kind, text = 404, "text/plain", "There are /health and /metrics.\n"
+    path = request.target.partition(b"?")[0]
+    if request.method not in (b"GET", b"HEAD"):
+        code = 405
+    elif path == b"/metrics":
+        code, kind, text = 200, "text/plain; version=0.0.4; charset=utf-8", exposition(sample())
+    elif path == b"/health":
+        health = sample().health
+        code, kind = 200 if health.is_healthy else 503, "application/json"
+        text = json.dumps({"schema": "p2pledger.health/1", "ok": health.is_healthy, **asdict(health)}) + "\n"
+    body = text.encode()
+    headers = {"content-type": kind, "content-length": str(len(body)), "connection": "close", "allow": "GET, HEAD"}
+    head = connection.send(h11.Response(status_code=code, headers=list(headers.items())))
+    await stream.send_all(head if request.method == b"HEAD" else head + body)

@@ -1,0 +1,49 @@
+"""Notices that a validator's directory was put back from a copy, whose vote log may lack its latest votes.
+
+No copy keeps the inodes and the change time of files. They are noted when the key is made, and compared at every
+start. A whole disk that is rolled back keeps them, and is not noticed.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.server.config import KEY_FILE
+from p2pledger.storage.files import write_durably
+from p2pledger.storage.tables import VOTES_FILE
+
+__all__ = ["ORIGINAL_FILE", "mark_original", "require_original"]
+
+ORIGINAL_FILE: Final = "original"
+
+
+def _fingerprint(directory: Path) -> bytes:
+    """Format 1: a line for the node key, and one for the vote log once there is one."""
+    key, votes = (directory / KEY_FILE).stat(), directory / VOTES_FILE
+    return (f"1 {key.st_ino} {key.st_ctime_ns}\n" + (f"{votes.stat().st_ino}\n" if votes.exists() else "")).encode()
+
+
+def mark_original(directory: Path) -> None:
+    """Declare that the vote log in this directory is the newest one of its key."""
+    write_durably(directory / ORIGINAL_FILE, _fingerprint(directory))
+
+
+def require_original(directory: Path) -> None:
+    """BadConfiguration ``copied_directory`` if these are not the files that were marked. Unmarked ones pass."""
+    path = directory / ORIGINAL_FILE
+    if not path.exists():
+        return
+    marked, found = path.read_bytes(), _fingerprint(directory)
+    if not found.startswith(marked):
+        raise BadConfiguration(
+            "this validator's directory is a copy, or its key file has a new owner or mode",
+            where=str(directory),
+            why="with an old vote log it could contradict its own votes",
+            hint="If it is a backup: p2pledger node rekey. If it is the newest state, and the original will never run "
+            "again: p2pledger node moved",
+            code="copied_directory",
+        )
+    if found != marked:
+        mark_original(directory)

@@ -1,0 +1,110 @@
+"""Institutions as their operators make and run them: by commands, each in a directory of its own."""
+
+import json
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+from typer.testing import CliRunner
+
+from p2pledger.cli.app import app
+from p2pledger.cli.usage import narrowed
+from tests.cli.commands import Done, environment
+
+PATIENCE_S = 90
+
+
+def p2pledger(*arguments: object) -> Done:
+    """One command, in this process."""
+    words, unset = [str(item) for item in arguments], {"P2PLEDGER_DIRECTORY": None, "P2PLEDGER_DEBUG": None}
+    result = CliRunner().invoke(narrowed(app, words), words, env=unset, catch_exceptions=False)
+    return Done(result.exit_code, result.stdout, result.stderr)
+
+
+def ok(*arguments: object) -> dict[str, Any]:
+    done = p2pledger(*arguments, "--json")
+    assert done.code == 0, done.talk + done.data
+    return done.values
+
+
+class Market:
+    def __init__(self, home: Path, stack: ExitStack) -> None:
+        self.home = home
+        self.founding, self.network = home / "founding.toml", home / "network.json"
+        self.nodes: dict[str, subprocess.Popen[bytes]] = {}
+        self._stack = stack
+
+    def address(self) -> str:
+        """A port that stays ours: a socket that is bound and does not listen keeps others off, and lets a node in."""
+        held = self._stack.enter_context(socket.socket())
+        held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        held.bind(("127.0.0.1", 0))
+        return f"127.0.0.1:{held.getsockname()[1]}"
+
+    def at(self, who: str, *arguments: object) -> dict[str, Any]:
+        return ok(*arguments, "-d", self.home / who)
+
+    def tried(self, who: str, *arguments: object) -> Done:
+        return p2pledger(*arguments, "-d", self.home / who)
+
+    def init(self, name: str, *more: object) -> dict[str, Any]:
+        return self.at(
+            name, "node", "init", name, "--listen" if "--kind" in more else "--address", self.address(), *more
+        )
+
+    def draft(self, names: list[str], *more: object) -> None:
+        ok("genesis", "draft", self.founding, *(self.home / name / "card.toml" for name in names), "--name", "m", *more)
+
+    def sign(self, name: str, file: Path | None = None) -> Path:
+        self.at(name, "genesis", "sign", file or self.founding, "--out", out := self.home / f"{name}.signature")
+        return out
+
+    def found(self, names: list[str], *more: object) -> None:
+        self.draft(names, *more)
+        ok("genesis", "assemble", self.founding, *map(self.sign, names), "--out", self.network)
+        for name in names:
+            assert self.at(name, "node", "join", self.network)["proposal"] is None
+
+    def folder(self, who: str) -> Path:
+        [folder] = (self.home / who / "nodes").iterdir()
+        return folder
+
+    def set(self, who: str, **settings: object) -> dict[str, Any]:
+        path = self.folder(who) / "config.json"
+        path.write_text(json.dumps(values := json.loads(path.read_text()) | settings))
+        return values
+
+    def start(self, *names: str) -> None:
+        for name in names:
+            with (self.home / f"{name}.out").open("wb") as out:
+                command = [sys.executable, "-m", "p2pledger", "node", "run", "-d", os.fspath(self.home / name)]
+                self.nodes[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=out, env=environment())
+
+    def said(self, name: str) -> str:
+        return (self.home / f"{name}.out").read_text()
+
+    def healthy(self, name: str) -> dict[str, Any]:
+        done = self.tried(name, "node", "status", "--wait", PATIENCE_S, "--json")
+        assert done.code == 0, done.talk + done.data + self.said(name)
+        return done.values
+
+    def stop(self, name: str) -> None:
+        self.nodes[name].terminate()
+        assert self.nodes[name].wait(PATIENCE_S) == 0, self.said(name)
+
+
+@contextmanager
+def market_in(home: Path) -> Iterator[Market]:
+    with ExitStack() as stack:
+        market = Market(home, stack)
+        try:
+            yield market
+        finally:
+            for node in market.nodes.values():
+                node.kill()
+                node.wait()
