@@ -16,6 +16,40 @@ LATER_FORMS: dict[int, tuple[int, tuple[Shape, ...]]] = {
         ("number", 0, 18446744073709551615),
         ("list", 1, 1024, True, ("record", ("bytes", 32, 32), ("bytes", 64, 64))),
     )),
+    18: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 32, 32),
+    )),
+    20: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 16, 16),
+        ("text", 1, 200),
+        ("list", 1, 8, False, ("record", ("text", 1, 32), ("list", 1, 64, False, ("bytes", 1, 4096)))),
+        ("number", 0, 4611686018427387904),
+    )),
+    21: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 32, 32),
+        ("list", 0, 9, False, ("number", 0, 8)),
+    )),
+    22: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 16, 16),
+        ("text", 1, 200),
+        ("list", 1, 64, False, ("bytes", 1, 4096)),
+    )),
+    23: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 32, 32),
+        ("policy",),
+        ("bytes or nothing", 32),
+    )),
+    24: (4, (
+        ("bytes", 32, 32),
+        ("bytes", 32, 32),
+        ("bytes", 16, 16),
+        ("bytes", 32, 32),
+    )),
     26: (4, (
         ("bytes", 32, 32),
         ("list", 0, 8, True, ("bytes", 32, 32)),

@@ -88,7 +88,7 @@ MAP["sync"] = frozenset({"primitives", "api", "cluster"})
 MAP["aio"] = MAP["sync"] | {"sync"}
 MAP["pytest_plugin"] = frozenset({"cluster", "sync"})
 
-MARKET = ("holdings", "conditions", "move", "dealings", "reading")
+MARKET = ("holdings", "conditions", "governance", "move", "dealings", "reading")
 """The floors inside ledger/market/, the lowest first: each imports only from itself and from those before it."""
 
 PURE_FLOORS = frozenset({"primitives", "contracts", "ledger", "consensus", "node", "network"})

@@ -8,7 +8,7 @@ from p2pledger._reference.values import UINT64_MAX, MalformedBytes
 # Numbers of the ledger, which this floor must not import. Tests compare the answers with those of the compiled core.
 _ENCUMBRANCES, _OWNERS, _BENEFICIARIES, _VENUES, _AFFIRMATIONS, _CREDIT = 15, 17, 19, 24, 32, 51
 _CREDIT_ROW, _VENUE_ROW, _POSITION_ROW = b"\0", b"\1", b"\4"
-_ORDERED, _RESTRICTING, _SECURITY = 1, 1 | 2 | 16 | 32 | 256, 0
+_ORDERED_OR_EXPELLED, _RESTRICTING, _SECURITY = 1 | 8, 1 | 2 | 16 | 32 | 256, 0
 _OK, _HOLDING, _COMMITMENT, _CREDIT_LINE, _VENUE_LIMIT, _RESTRICTED, _NOT_AUTHORISED, _VENUE_OFF, _UNKNOWN = range(9)
 _NOBODY = bytes(32)
 
@@ -80,7 +80,7 @@ def _bound(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: by
     position = _position(tables, time_ms, venue, account, asset)
     if not is_authorised and position is None:
         return _NOT_AUTHORISED, 0
-    if account_row.uint() & _ORDERED or asset_flags & _RESTRICTING:
+    if account_row.uint() & _ORDERED_OR_EXPELLED or asset_flags & _RESTRICTING:
         return _RESTRICTED, 0
 
     is_capped, most = position or (False, 0)

@@ -37,6 +37,7 @@ from p2pledger.primitives.credit_statements import MOST_CHECKS, ChecksAnswer, Li
 from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.field_types import Account, AssetName, Digest, Reference
 from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.governance_statements import Proposals, ProposalStatement, Rulebook
 from p2pledger.primitives.history import IndexAnswer
 from p2pledger.primitives.key_statements import DraftLine, DraftList, Recovery
 from p2pledger.primitives.messages import Answer, Query
@@ -331,6 +332,20 @@ class Questions(Connection):
     async def order_records(self, *, after: bytes = b"") -> Viewed[OrderRecords]:
         """The orders of authority as ``orders`` tells them, with what a release lifted."""
         return await self.view(OrderRecords, "order_records", after)
+
+    @checked
+    async def proposals(self, *, after: int = 0) -> Viewed[Proposals]:
+        """Proposals and decrees after this number: a page of up to 1,000."""
+        return await self.view(Proposals, "proposals", after)
+
+    @checked
+    async def proposal(self, number: int = 0, *, identifier: bytes = b"") -> Viewed[ProposalStatement]:
+        """One proposal with its options and votes, by its number or by its identifier."""
+        return await self.view(ProposalStatement, "proposal", number, identifier)
+
+    async def rulebook(self) -> Viewed[Rulebook]:
+        """All rules in force."""
+        return await self.view(Rulebook, "rulebook")
 
     @checked
     async def limits(self, party: Account = b"", *, after: bytes = b"") -> Viewed[Limits]:

@@ -37,10 +37,12 @@ from p2pledger.cli import (
     permissions,
     positions,
     proof,
+    proposals,
     readers,
     recovery,
     repo,
     reports,
+    rulebook,
     rules,
     sim,
     snapshots,
@@ -142,6 +144,8 @@ app.add_typer(fork.app, name="fork", rich_help_panel=Heading.PROVE)
 app.add_typer(web.app, name="web", rich_help_panel=Heading.START)
 
 app.add_typer(keys.app, name="keys", rich_help_panel=Heading.GOVERN)
+app.add_typer(proposals.app, name="proposal", rich_help_panel=Heading.GOVERN)
+app.command(rich_help_panel=Heading.GOVERN)(rulebook.rulebook)
 app.add_typer(recovery.app, name="recovery", rich_help_panel=Heading.GOVERN)
 app.add_typer(validators.app, name="validators", rich_help_panel=Heading.GOVERN)
 app.add_typer(rules.app, name="rules", rich_help_panel=Heading.GOVERN)

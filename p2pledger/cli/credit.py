@@ -31,7 +31,7 @@ _ADVICE: Final = {
     "commitment": "Too little is left of what is set aside for the venue: p2pledger market commit-units",
     "credit_line": "Too little is left of the credit line. Settlement frees it, or the broker raises it",
     "venue_limit": "Too little is left of the venue's limit. Settlement frees it, or the venue raises it",
-    "restricted": "An order of authority reaches the account or the asset, or the asset cannot be traded at present",
+    "restricted": "An order reaches the account or the asset, the member is expelled, or the asset cannot be traded",
     "not_authorised": "The account has not authorised the venue: p2pledger market authorise-venue or commit-units",
     "venue_off": "The depository has not switched the venue on for this asset: p2pledger market set-venue",
     "unknown": "The account or the asset does not exist",

@@ -43,7 +43,7 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
         emit("p2pledger.draft/1", {**told, "operations": operations, "missing": list(draft.missing)})
         return
     print(draft.text())
-    print_term_sheets(body.operations)
+    print_term_sheets(body.operations, draft.names)
     left = f"sign {path} {draft.missing[0]}" if draft.missing else f"send {path}"
     say(f"next: p2pledger draft {left}")
     if len(draft.missing) > 1 and not draft.signatures:
@@ -58,13 +58,18 @@ def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict
     return [{"operation": operation_name(type(one)), "fields": operation_plain(one, names)} for one in operations]
 
 
-def print_term_sheets(operations: Sequence[Operation]) -> None:
-    """The terms of the contracts among operations: nobody reads them in hexadecimal."""
+def print_term_sheets(operations: Sequence[Operation], names: Names) -> None:
+    """The terms of contracts and the changes of proposals: nobody reads them in hexadecimal."""
     from p2pledger.cli.contract import sheet_text
+    from p2pledger.cli.proposal_text import options_text
     from p2pledger.contracts.terms import Terms
     from p2pledger.primitives.market.actions import ServiceBond
     from p2pledger.primitives.market.contracts import AgreeContract
+    from p2pledger.primitives.market.governance import Decree, Option, Propose
 
     for one in operations:
         if isinstance(one, AgreeContract | ServiceBond):
             print(f"\n{sheet_text(Terms.decode(one.terms))}\n")
+        elif isinstance(one, Propose | Decree):
+            options = one.options if isinstance(one, Propose) else [Option("yes", one.changes)]
+            print(f"\n{options_text(options, names)}\n")

@@ -174,7 +174,8 @@ def table(titles: Sequence[str], rows: Iterable[Sequence[object]], right: Sequen
 
 def _in_one_line(text: str) -> str:
     """The text without line ends and what commands a terminal: names come from others."""
-    return text if text.isprintable() else re.sub(r"[\x00-\x1f\x7f-\x9f]", lambda found: repr(found[0])[1:-1], text)
+    unseen = r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]"
+    return text if text.isprintable() else re.sub(unseen, lambda found: repr(found[0])[1:-1], text)
 
 
 def _width(text: str) -> int:

@@ -35,6 +35,7 @@ __all__ = [
     "activations",
     "is_approved",
     "may_follow",
+    "newest_and_earliest",
     "next_activation",
     "require_known",
     "rules_after",
@@ -110,6 +111,13 @@ def next_activation(state: Readable, present: int, signed: ActivateRules | None 
     return min(((version, epoch) for version, epoch in known.items() if version > present), default=None)
 
 
+def newest_and_earliest(books: Books, place: BlockContext) -> tuple[int, int]:
+    """The newest version that is in force or activated, and the first epoch with which a later one could come."""
+    known = {int.from_bytes(key, "big"): row.epoch for key, row in books.rows(RulesRow)}
+    newest = max([place.rules_version, *known])
+    return newest, max(place.spec.epoch_of(place.height) + EPOCHS_AHEAD, known.get(newest, 0) + 1)
+
+
 class ActivateRulesRule:
     """Puts a later rules version into force from an epoch on.
 
@@ -126,9 +134,7 @@ class ActivateRulesRule:
 
     def execute(self, books: Books, operation: ActivateRules, place: BlockContext) -> None:
         present = place.spec.epoch_of(place.height)
-        known = {int.from_bytes(key, "big"): row.epoch for key, row in books.rows(RulesRow)}
-        newest = max([place.rules_version, *known])
-        earliest = max(present + EPOCHS_AHEAD, known.get(newest, 0) + 1)
+        newest, earliest = newest_and_earliest(books, place)
         if operation.version <= newest or operation.epoch < earliest:
             raise Refused(Reason.BAD_ACTIVATION)
         message = rules_message(place.spec.network_id, operation.version, operation.epoch)

@@ -124,6 +124,7 @@ class Table(IntEnum):
     REPOS = 50, 81
     CREDIT = 51, 81
     FAILS = 52, 81
+    GOVERNANCE = 53, 81
     DRAFTS = 55, 81
     RECOVERY = 56, 81
 
@@ -147,6 +148,8 @@ class AccountFlag(IntFlag):
     """it holds for beneficiaries, of whom the ledger keeps the shares"""
     TRUST_LIMITED = 4
     """it has limited how much of some asset it accepts"""
+    EXPELLED = 8
+    """its party is expelled. No guard asks for it: it concerns what the account signs, and trades in its name"""
 
 
 class AssetFlag(IntFlag):

@@ -7,6 +7,7 @@ happen to a transaction is said in ``_execute_one``, rule by rule as in docs/pro
     2. it was not executed before,
     3. the fee is not above what the payer allows,
     4. everybody has signed who must, here or on a posted draft, judged on the state before it,
+       and no expelled member does new business,
     5. the payer has the fee;                                             up to here a refusal leaves no trace,
     6. all of its operations succeed, or none does;                       from here on it is remembered, and paid for.
 
@@ -37,6 +38,7 @@ from p2pledger import core
 from p2pledger.ledger import elections
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.market.conditions.membership import require_may_sign
 from p2pledger.ledger.market.dealings.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.dealings.drafts import signed_before
 from p2pledger.ledger.market.holdings.due import next_due_ms
@@ -318,6 +320,7 @@ def _judge_authority(books: Books, signed: SignedTransaction) -> tuple[Reason, i
     for index, operation in enumerate(signed.transaction.operations):
         try:
             for account in RULES[type(operation)].must_sign(books, operation):
+                require_may_sign(books, account, operation, signed.transaction.operations)
                 if account not in by_draft:
                     _require_authority(books, account, signed.signers)
             if type(operation) is ExecuteDraft:

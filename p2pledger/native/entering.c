@@ -10,10 +10,16 @@ enum { PARTICIPANTS_MAX = 2 + P2L_LEGS_MAX };
 
 /* Parts of an instruction --------------------------------------------------------------------------------------- */
 
-static int has_account(const struct p2l_state *state, const uint8_t *account)
+/* Whether the account exists, and its party is not expelled. */
+static int may_trade(const struct p2l_state *state, const uint8_t *account)
 {
     struct p2l_span row;
-    return p2l_state_get(state, ACCOUNTS, account, &row);
+    struct p2l_reader reader;
+    uint64_t flags;
+    if (!p2l_state_get(state, ACCOUNTS, account, &row))
+        return 0;
+    reader = p2l_reader_over(row);
+    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) && !(flags & ACCOUNT_EXPELLED);
 }
 
 static int read_kind(const struct p2l_state *state, const uint8_t *asset, uint64_t *kind)
@@ -108,7 +114,7 @@ static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row,
     for (uint32_t i = 0; i < operation->there; i++) {
         struct p2l_leg *leg = &legs[i];
         if (!p2l_leg_read(&reader, leg) || leg->amount == 0 || memcmp(leg->giver, leg->taker, 32) == 0 ||
-            !has_account(journal->state, leg->giver) || !has_account(journal->state, leg->taker) ||
+            !may_trade(journal->state, leg->giver) || !may_trade(journal->state, leg->taker) ||
             !read_kind(journal->state, leg->asset, &kinds[i]) ||
             (from_venue && !venue_may(dealings, row->by, leg, kinds[i])) ||
             !p2l_leg_write(journal, row->id, i, leg) ||
@@ -250,7 +256,7 @@ static int may_instruct(const struct p2l_dealings *dealings, const struct p2l_in
     if (row->origin == ORIGIN_VENUE)
         return row->counterparty == NULL && p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1;
     return row->counterparty == NULL ||
-           (has_account(state, row->counterparty) && p2l_same_party(state, row->by, row->counterparty) == 0);
+           (may_trade(state, row->counterparty) && p2l_same_party(state, row->by, row->counterparty) == 0);
 }
 
 /* Of a venue's trade in money alone nobody's authority counts: that is left to the rules. */

@@ -22,6 +22,58 @@ static const struct field FORM_15[] = {
             {FIELD_BYTES, 0, 64, 64},
 };
 
+/* withdraw_proposal */
+static const struct field FORM_18[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+
+/* propose */
+static const struct field FORM_20[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 200},
+    {FIELD_LIST, 4, 1, 8},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_TEXT, 0, 1, 32},
+            {FIELD_LIST, 1, 1, 64},
+                {FIELD_BYTES, 0, 1, 4096},
+    {FIELD_NUMBER, 0, 0, 4611686018427387904u},
+};
+
+/* cast_vote */
+static const struct field FORM_21[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_LIST, 1, 0, 9},
+        {FIELD_NUMBER, 0, 0, 8},
+};
+
+/* decree */
+static const struct field FORM_22[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 200},
+    {FIELD_LIST, 1, 1, 64},
+        {FIELD_BYTES, 0, 1, 4096},
+};
+
+/* port_account */
+static const struct field FORM_23[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_POLICY, 0, 0, 0},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+
+/* port_holding */
+static const struct field FORM_24[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 32, 32},
+};
+
 /* set_recovery */
 static const struct field FORM_26[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -532,6 +584,12 @@ static const struct later_form LATER_FORMS[] = {
     [0] = {0, {NULL, 0}},
     [6] = {4, {GROWN_6, 5}},
     [15] = {3, {FORM_15, 3}},
+    [18] = {4, {FORM_18, 2}},
+    [20] = {4, {FORM_20, 5}},
+    [21] = {4, {FORM_21, 3}},
+    [22] = {4, {FORM_22, 4}},
+    [23] = {4, {FORM_23, 4}},
+    [24] = {4, {FORM_24, 4}},
     [26] = {4, {FORM_26, 5}},
     [27] = {4, {FORM_27, 4}},
     [28] = {4, {FORM_28, 6}},

@@ -70,6 +70,7 @@ enum {
     REPOS = 50,
     CREDIT = 51,
     FAILS = 52,
+    GOVERNANCE = 53,
     DRAFTS = 55,
     RECOVERY = 56,
 };
@@ -92,6 +93,7 @@ enum {
     ACCOUNT_ORDERED = 1,
     ACCOUNT_OMNIBUS = 2,
     ACCOUNT_TRUST_LIMITED = 4,
+    ACCOUNT_EXPELLED = 8,
 };
 
 /* Kinds of limits. */
@@ -156,6 +158,7 @@ enum {
     DUE_RETURN_COMMITTED = 21,
     DUE_ASSESS_PENALTIES = 23,
     DUE_COLLECT_PENALTIES = 24,
+    DUE_PROPOSAL = 26,
     DUE_DRAFT_EXPIRY = 29,
     DUE_RECOVERY = 30,
     DUE_GUARDIANS = 31,

@@ -62,7 +62,7 @@ static int find_bound(const struct p2l_state *state, const struct p2l_conditions
         return VERDICT_VENUE_OFF;
     if (!is_authorised && !is_open)
         return VERDICT_NOT_AUTHORISED;
-    if ((account_flags & ACCOUNT_ORDERED) || (flags_and_kind[0] & RESTRICTING))
+    if ((account_flags & (ACCOUNT_ORDERED | ACCOUNT_EXPELLED)) || (flags_and_kind[0] & RESTRICTING))
         return VERDICT_RESTRICTED;
 
     if (is_authorised && !(is_open && position.binds)) {

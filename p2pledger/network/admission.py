@@ -7,31 +7,53 @@
 
 *Validators* are those of the epochs around the present one, as the state says: a joiner is welcome before its first
 block, and a leaver for one epoch more, in which it serves data. *Keys of the genesis* are those of its validators,
-stakes and members; a member's keys are those of its first policy. The operator of a node is welcome there as a client,
-with the key of the node itself.
+stakes and members. The operator of a node is welcome there as a client, with the key of the node itself.
+
+Votes admit further members, and *readers*: nodes that only observe. A member comes with a key of its present policy, or
+with one that the genesis gives it, until its account is recovered. An expelled member is welcome as a client alone.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import chain, islice
+from typing import Final
 
+from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.market.conditions.membership import MemberRow, RecoveredRow, is_expelled, is_reader
 from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
 from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.names import account_named
 
 __all__ = ["Admission"]
 
 
-class Admission:
-    """The rules of one network. ``is_validator`` asks the state about a node key."""
+_MOST_SEARCHED: Final = 1_024
+"""Members of the genesis whose present keys are looked at for a session that does not bear its member's name."""
 
-    def __init__(self, genesis: Genesis, own_key: bytes, is_validator: Callable[[bytes], bool]) -> None:
+
+class Admission:
+    """The rules of one network. ``is_validator`` asks the state about a node key; ``state`` gives the newest one."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        own_key: bytes,
+        is_validator: Callable[[bytes], bool],
+        state: Callable[[], Readable] | None = None,
+    ) -> None:
         self._profile = genesis.profile
         self._own_key = own_key
         self._is_validator = is_validator
-        members = {key for member in genesis.members for key, _ in member.policy.keys}
-        stakes = {stake.key for stake in genesis.stakes}
-        validators = {seat.key for seat in genesis.validators}
-        self._known = frozenset(members | validators | stakes if self._profile == "private" else members)
+        self._state = state
+        self._founders = {member.name: member.account for member in genesis.members}
+        self._first_keys: dict[bytes, list[bytes]] = {}
+        """Key -> the members to whom the genesis gives it."""
+        for member in genesis.members:
+            for key, _ in member.policy.keys:
+                self._first_keys.setdefault(key, []).append(self._founders[member.name])
+        producers = {stake.key: "" for stake in genesis.stakes} | {seat.key: seat.name for seat in genesis.validators}
+        self._producers = producers if self._profile == "private" else {}
 
     @property
     def is_open(self) -> bool:
@@ -49,6 +71,27 @@ class Admission:
             return None
         if role == VALIDATOR:
             return "not_a_validator", "this key is not a validator's"
-        if key not in self._known:
-            return "stranger", "this key belongs to no member of the network"
-        return None
+        stranger = "stranger", "this key belongs to no member of the network"
+        if self._state is None:
+            return None if key in self._first_keys or key in self._producers else stranger
+        books, refusal = Books(self._state()), stranger
+        if is_reader(books, key):
+            return None
+        for member in self._members_with(books, key, identity.name):
+            if role == CLIENT or not is_expelled(books, member):
+                return None
+            refusal = "expelled", "an expelled member runs no node; it may connect as a client"
+        return refusal
+
+    def _members_with(self, books: Books, key: bytes, name: str) -> Iterator[bytes]:
+        """The members for whom this key opens a session, the likeliest first."""
+        if key in self._producers:
+            yield account_named(self._producers[key])
+        first = self._first_keys.get(key, [])
+        yield from (member for member in first if books.row(RecoveredRow, RecoveredRow.key(member)) is None)
+        named = [self._founders[name]] if name in self._founders else []
+        admitted = (place[1:33] for place, _ in books.rows(MemberRow))
+        for member in chain(first, named, admitted, islice(self._founders.values(), _MOST_SEARCHED)):
+            account = books.account(member)
+            if account is not None and any(key == held for held, _ in account.policy.keys):
+                yield member

@@ -28,6 +28,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.consensus import engine as consensus
+from p2pledger.ledger.tables import Table
 from p2pledger.network.admission import Admission
 from p2pledger.network.conduct import LIMIT_POINTS, Conduct
 from p2pledger.network.discovery import Discovery
@@ -167,7 +168,9 @@ class Peer:
         self._told: dict[bytes, None] = {}
         self._discovery = discovery
         self._beat_at_ms: int | None = None
-        self._admission = Admission(genesis, keypair.public_key, self.node.is_validator)
+        self._admission = Admission(genesis, keypair.public_key, self.node.is_validator, lambda: self.final_version)
+        self._reviewed: tuple[int, bytes, int] = (-1, b"", 0)
+        """The final height, the root of table GOVERNANCE and the epoch, when the sessions were last looked at."""
         self._refused_questions = 0
         self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
         """Queries about the machine, not the ledger, by kind: the shell answers them."""
@@ -295,6 +298,7 @@ class Peer:
         if self.node.has_news or self.has_news:
             self.has_news = False
             self.obey(self.node.proceed(now_ms))
+            self._review_sessions()
             self._fetch_batches()
             self._talk.ask()
             self._gaps.look()
@@ -307,6 +311,20 @@ class Peer:
     settle = look_around  # its earlier name
 
     # --- sessions -------------------------------------------------------------------------------------------------
+
+    def _review_sessions(self) -> None:
+        """Ends the sessions of those whom a vote or a recovery has shut out."""
+        if self._reviewed[0] == self.final_height:
+            return
+        before, state = self._reviewed[1:], self.final_version
+        if not state.scan(Table.GOVERNANCE, limit=1) or self.catching_up:  # An old state does not know newer members.
+            self._reviewed = self.final_height, *before
+            return
+        self._reviewed = self.final_height, state.table_root(Table.GOVERNANCE), self.node.validators.epoch
+        if self._reviewed[1:] != before:
+            for session in list(self._sessions.values()):
+                if refusal := self.admit(session.identity):
+                    self._disconnect(session, *refusal)
 
     def _meet(self, event: SessionOpened) -> None:
         """Somebody is there: to stay, or, if this node only wanted to know whether it is, to be left again."""

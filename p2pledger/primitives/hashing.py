@@ -27,6 +27,7 @@ __all__ = [
     "PAYLOAD_HEAD_TAG",
     "PAYLOAD_TAG",
     "POSTED_DRAFT_TAG",
+    "PROPOSAL_TAG",
     "RULES_TAG",
     "SEAL_TAG",
     "SEATS_TAG",
@@ -68,6 +69,7 @@ LOOKALIKE_TAG: Final = b"p2pl.lk1"
 MATCHING_TAG: Final = b"p2pl.mt1"
 OBJECT_TAG: Final = b"p2pl.ob1"
 RULES_TAG: Final = b"p2pl.ru1"
+PROPOSAL_TAG: Final = b"p2pl.pr1"
 DRAFT_TAG: Final = b"p2pl.dr1"
 POSTED_DRAFT_TAG: Final = b"p2pl.pd1"
 CONTRACT_TAG: Final = b"p2pl.ct1"

@@ -16,6 +16,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.forms import form_of, function_of, reader_of
+from p2pledger.primitives.governance_statements import Proposals, ProposalStatement, Rulebook
 from p2pledger.primitives.key_statements import DraftLine, DraftList, Recovery
 from p2pledger.primitives.netting_statements import NettingRecord
 from p2pledger.primitives.repo_statements import Repos
@@ -725,6 +726,9 @@ Record = (
     | OrderRecords
     | Breaks
     | Limits
+    | Proposals
+    | ProposalStatement
+    | Rulebook
     | FailRules
     | Penalties
     | Settled

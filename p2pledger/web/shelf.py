@@ -86,7 +86,8 @@ class Shelf:
         def is_validator(key: bytes) -> bool:
             return validators_in_force(past.index.at(past.index.height), U64_MAX).signer_of(key) is not None
 
-        return Admission(self._genesis, self._node_key, is_validator).judge(Identity(key, CLIENT, "")) is None
+        admission = Admission(self._genesis, self._node_key, is_validator, lambda: past.index.at(past.index.height))
+        return admission.judge(Identity(key, CLIENT, "")) is None
 
     def close(self) -> None:
         with self._taking:

@@ -39,6 +39,7 @@ ASKED = {
     "contract list": ("broker-1",),
     "contract status": (),  # with the identifier of the one that is made
     "readers show": (),
+    "rulebook": (),
     "credit show": ("broker-1",),
     "penalties list": ("broker-1",),
     "penalties rules": ("XNET",),

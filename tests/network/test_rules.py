@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
+
 import pytest
 
 import p2pledger.node.rules as node_rules
@@ -216,17 +218,23 @@ def test_nodes_that_cannot_execute_what_comes_say_so_and_stop_before_it(engine: 
     assert [(number, halt.code) for number, halt in network.halted] == [(2, "unknown_rules")]
 
 
+@contextmanager
+def rules_known(known):
+    """As a program that knows these rules versions."""
+    with pytest.MonkeyPatch.context() as program:
+        for module in (rules, rules_in_force, node_rules):
+            program.setattr(module, "RULES_VERSIONS", known)
+            program.setattr(module, "NEWEST_RULES", known[-1])
+        yield
+
+
 class MixedNetwork(SmallNetwork):
     """Node 3 runs a program that knows no more than version 3, as soon as ``is_mixed``; all others know 4."""
 
     is_mixed = False
 
     def step(self, number: int, event: object) -> None:
-        known = (1, 3) if self.is_mixed and number == 3 else (1, 3, 4)
-        with pytest.MonkeyPatch.context() as program:
-            for module in (rules, rules_in_force, node_rules):
-                program.setattr(module, "RULES_VERSIONS", known)
-                program.setattr(module, "NEWEST_RULES", known[-1])
+        with rules_known((1, 3) if self.is_mixed and number == 3 else (1, 3, 4)):
             super().step(number, event)
 
 

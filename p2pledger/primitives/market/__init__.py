@@ -12,6 +12,7 @@ from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
 from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
+from p2pledger.primitives.market.governance import GOVERNANCE_OPERATIONS
 from p2pledger.primitives.market.instructions import INSTRUCTION_OPERATIONS
 from p2pledger.primitives.market.instruments import INSTRUMENT_OPERATIONS
 from p2pledger.primitives.market.links import LINK_OPERATIONS
@@ -26,6 +27,8 @@ from p2pledger.primitives.market.repos import REPO_OPERATIONS
 __all__ = ["MARKET_OPERATIONS"]
 
 MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
+    # Governance, from 18.
+    *GOVERNANCE_OPERATIONS,
     # Key recovery, from 26.
     *RECOVERY_OPERATIONS,
     # Parties and instruments, from 32.

@@ -103,7 +103,7 @@ class Service:
         self._nursery = nursery
         self._send = send
         self._hang_up = hang_up
-        self._admission = Admission(genesis, own_key, self._is_validator)
+        self._admission = Admission(genesis, own_key, self._is_validator, lambda: follower.version)
         self._clients: dict[int, Identity] = {}
         self._open: Counter[int] = Counter()
         self._news: dict[bytes, trio.Event] = {}

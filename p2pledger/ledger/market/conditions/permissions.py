@@ -28,11 +28,11 @@ from typing import Any, ClassVar, Final, Self
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.instruments import class_of, holds_until
 from p2pledger.ledger.market.conditions.parties import party_of
-from p2pledger.ledger.market.conditions.rulebook import Article, article_of
+from p2pledger.ledger.market.conditions.rulebook import Article, article_of, as_voted
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
-from p2pledger.ledger.tables import Asset, AssetFlag, Party, Table, TableRow, register_of
+from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag, Party, Table, TableRow, register_of
 from p2pledger.primitives import transactions as tx
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import Operation
@@ -48,11 +48,13 @@ __all__ = [
     "Permission",
     "PermissionGuard",
     "Weighed",
+    "drop_permission",
     "explain",
     "flags_at_birth",
     "is_permissioned",
     "permission_key",
     "permissions_of",
+    "put_permission",
     "require",
 ]
 
@@ -201,7 +203,7 @@ def explain(
     party = party_of(books, actor)
     entry = None if party is None else books.row(Party, party)
     roles = () if entry is None else entry.roles
-    article = article_of(operation)
+    article = as_voted(books, article_of(operation))
     if not _grants(books, article, party or actor, roles, register):
         return Decision(False, article.name, _missing(article), article.name, party, roles)
 
@@ -316,33 +318,52 @@ class SetPermissionRule:
         yield operation.by
 
     def execute(self, books: Books, operation: SetPermission, place: BlockContext) -> None:
-        key = permission_key(operation.name)
         if operation.register and books.register(operation.register) is None:
             raise Refused(Reason.UNKNOWN_REGISTER)
         require(books, place, operation.by, operation.code, register=operation.register or None)
-        if operation.party and books.row(Party, operation.party) is None:
-            raise Refused(Reason.UNKNOWN_PARTY)
-        setter = party_of(books, operation.by) or operation.by
-        present = books.row(Permission, key)
-        _require_sound(books, operation, place.rules_version, is_new=present is None)
-        if present is not None and not _is_setter(books, operation.by, present):
-            raise Refused(Reason.ALREADY_REGISTERED, rule=operation.name)
-        permission = Permission(
-            setter,
-            operation.effect,
-            operation.role,
-            operation.party,
-            operation.operations,
-            operation.instrument_class,
-            operation.register,
-            operation.most_amount,
-            operation.from_ms,
-            operation.until_ms,
-        )
-        books.put(Permission, key, permission)
-        if present is not None:
-            _flag_assets(books, present)
-        _flag_assets(books, permission)
+        put_permission(books, place, operation)
+
+
+def put_permission(books: Books, place: BlockContext, operation: SetPermission) -> None:
+    """Sets it for one who may. ``by`` is ``NOBODY`` where governance does."""
+    key = permission_key(operation.name)
+    if operation.party and books.row(Party, operation.party) is None:
+        raise Refused(Reason.UNKNOWN_PARTY)
+    setter = party_of(books, operation.by) or operation.by
+    present = books.row(Permission, key)
+    _require_sound(books, operation, place.rules_version, is_new=present is None)
+    if present is not None and not _is_setter(books, operation.by, present):
+        raise Refused(Reason.ALREADY_REGISTERED, rule=operation.name)
+    permission = Permission(
+        setter,
+        operation.effect,
+        operation.role,
+        operation.party,
+        operation.operations,
+        operation.instrument_class,
+        operation.register,
+        operation.most_amount,
+        operation.from_ms,
+        operation.until_ms,
+    )
+    books.put(Permission, key, permission)
+    if present is not None:
+        _flag_assets(books, present)
+    _flag_assets(books, permission)
+
+
+def drop_permission(books: Books, name: str) -> None:
+    """Takes it away, whoever has set it."""
+    present = _require_permission(books, name)
+    books.put(Permission, permission_key(name), None)
+    _flag_assets(books, present)
+
+
+def _require_permission(books: Books, name: str) -> Permission:
+    present = books.row(Permission, permission_key(name))
+    if present is None:
+        raise Refused(Reason.UNKNOWN_RECORD, rule=name)
+    return present
 
 
 def _require_sound(books: Books, operation: SetPermission, rules_version: int, *, is_new: bool) -> None:
@@ -360,6 +381,8 @@ def _require_sound(books: Books, operation: SetPermission, rules_version: int, *
 
 
 def _is_setter(books: Books, by: bytes, permission: Permission) -> bool:
+    if NOBODY in (by, permission.by):  # Governance overrules everybody, and nobody overrules governance.
+        return by == NOBODY
     party = party_of(books, by) or by
     if party == permission.by:
         return True
@@ -370,7 +393,7 @@ def _is_setter(books: Books, by: bytes, permission: Permission) -> bool:
 class DropPermissionRule:
     """Takes a permission away.
 
-    who may     the party that set it; an operator
+    who may     the party that set it; an operator, unless governance has set it
     signed by   by
     needs       a permission of this name
     changes     the permission goes; the flag PERMISSIONED of the assets that no other one covers
@@ -381,15 +404,11 @@ class DropPermissionRule:
         yield operation.by
 
     def execute(self, books: Books, operation: DropPermission, place: BlockContext) -> None:
-        key = permission_key(operation.name)
-        present = books.row(Permission, key)
-        if present is None:
-            raise Refused(Reason.UNKNOWN_RECORD, rule=operation.name)
+        present = _require_permission(books, operation.name)
         require(books, place, operation.by, operation.code, register=present.register or None)
         if not _is_setter(books, operation.by, present):
             raise Refused(Reason.ALREADY_REGISTERED, rule=operation.name)
-        books.put(Permission, key, None)
-        _flag_assets(books, present)
+        drop_permission(books, operation.name)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

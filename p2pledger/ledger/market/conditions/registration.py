@@ -27,7 +27,7 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.reasons import Reason
 
-__all__ = ["GRANTED_BY_DEPOSITORIES", "RULES"]
+__all__ = ["GRANTED_BY_DEPOSITORIES", "RULES", "require_fitting"]
 
 GRANTED_BY_DEPOSITORIES: Final = frozenset({Role.VENUE, Role.ISSUER, Role.BANK, Role.BROKER, Role.INVESTOR})
 """Roles that a depository may give and take; operators give all."""
@@ -148,7 +148,7 @@ class RegisterAccountRule:
                 raise Refused(Reason.UNKNOWN_PARTY)
         if owner != account and books.row(Party, account) is not None:
             raise Refused(Reason.BAD_CUSTODY, rule="a party's own account")
-        _require_fitting(books, operation)
+        require_fitting(books, operation)
         # An order over a party must be able to reach all that it has.
         if sum(1 for _ in accounts_of(books, owner)) >= MOST_ACCOUNTS:
             raise Refused(Reason.BAD_CUSTODY, rule=f"a party has at most {MOST_ACCOUNTS} accounts")
@@ -172,7 +172,8 @@ class RegisterAccountRule:
         orders.refresh_account(books, account)
 
 
-def _require_fitting(books: Books, operation: RegisterAccount) -> None:
+def require_fitting(books: Books, operation: RegisterAccount) -> None:
+    """``bad_custody`` unless the roles and the upper account fit the tier."""
     tier, custodian_roles = operation.tier, _roles(books, operation.custodian)
     if not custodian_roles & _CUSTODIANS[tier]:
         raise Refused(Reason.BAD_CUSTODY, rule=f"custodian of tier {tier.name.lower()}")

@@ -5,7 +5,7 @@ may, or the keeper of the register that the operation is about. Where an article
 may who can sign for the accounts that the operation's own rule names; what else that rule asks for (being a party to a
 trade, the holder of a lock) stands there.
 
-Networks narrow this by permissions (``permissions.py``); nothing widens it.
+Networks narrow this by permissions (``permissions.py``). A vote may change the roles of an article that is not fixed.
 """
 
 from __future__ import annotations
@@ -14,13 +14,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
 from types import MappingProxyType
-from typing import Final
+from typing import ClassVar, Final
 
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.forms import operation_name
+from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.transactions import OPERATIONS
 
-__all__ = ["ARTICLES", "BOOK", "Article", "article_of", "name_of"]
+__all__ = ["ARTICLES", "BOOK", "Article", "ArticleRow", "article_of", "as_voted", "name_of"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +63,8 @@ ARTICLES: Final[tuple[Article, ...]] = (
             ("agree_repo_terms", "open_repo", "move_repo_margin", "reprice_repo", "substitute_repo", "change_repo_rate",
              "roll_repo", "end_repo", "deliver_repo_part", "pair_off_repos", "novate_repo", "close_out_repos")),
     Article("validators keep the ledger", ("set_validators", "report", "activate_rules")),
+    Article("members govern by vote", ("propose", "cast_vote", "withdraw_proposal", "decree"), fixed=True),
+    Article("customers leave an expelled custodian", ("port_account", "port_holding"), fixed=True),
     Article("parties instruct, affirm and settle trades of their own",
             ("instruct", "add_legs", "affirm", "set_hold", "cancel", "lock_instruction", "settle", "authorise_venue")),
     Article("grantors set limits, holders commit, venues reserve",
@@ -108,6 +113,22 @@ BOOK: Final[Mapping[str, Article]] = MappingProxyType(
     {operation: article for article in ARTICLES for operation in article.operations}
 )
 """Name of an operation -> its article."""
+
+
+@dataclass(frozen=True, slots=True)
+class ArticleRow(PartRow):
+    """By the name of an article: the roles to which a vote has granted it."""
+
+    table: ClassVar[Table] = Table.GOVERNANCE
+    kind: ClassVar[int] = 3
+
+    roles: tuple[str, ...]
+
+
+def as_voted(books: Books, article: Article) -> Article:
+    """The article as it stands in this network. The core judges none that names roles."""
+    row = books.row(ArticleRow, ArticleRow.key(article.name.encode())) if article.roles else None
+    return article if row is None else replace(article, roles=tuple(map(Role, row.roles)))
 
 
 def name_of(code: int) -> str | None:

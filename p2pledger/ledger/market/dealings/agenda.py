@@ -1,5 +1,6 @@
 """The agenda: does what is due, first in a block, within a budget.
 
+    decide and enact the proposals whose time has come
     end the record days whose time has come
     while the first item's time is not after the block's, and the budget is not spent:
         take it out of the queue; let its handler do it in books of its own; add its cost
@@ -46,6 +47,7 @@ from p2pledger.ledger.market.dealings.repo.income import collect_debt
 from p2pledger.ledger.market.dealings.repo.legs import settle_repo
 from p2pledger.ledger.market.dealings.repo.margin import value_agreement
 from p2pledger.ledger.market.dealings.servicing import pay_holders, record_holders
+from p2pledger.ledger.market.governance.progress import advance_proposals, wake
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -80,6 +82,7 @@ HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
         DueKind.PAY_HOLDERS: pay_holders,
         DueKind.CONTRACT: execute_contract,
         DueKind.PAY_CLAIMS: pay_claims,
+        DueKind.PROPOSAL: wake,
         DueKind.BOND: service_bond,
         DueKind.MARGIN: call_margin,
         DueKind.REPO: settle_repo,
@@ -107,6 +110,7 @@ NOTHING_DUE: Final = DueDone(0)
 def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> DueDone:
     """Does what is due at the block's time. In bulk the core settles what is plain, and the handlers do the rest."""
     first = Books(branch)
+    advance_proposals(first, place)
     pay_out_before_record_days(first, place)
     end_record_days(first, place)
     first.post(branch)

@@ -12,6 +12,7 @@ from typing import Any, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import has_role, same_party
 from p2pledger.ledger.market.dealings import matching
 from p2pledger.ledger.market.dealings.agreement import (
@@ -72,8 +73,9 @@ class InstructRule:
     needs       an unused salt; a counterparty that is not by; a settlement day to come; legs between existing accounts
     changes     the instruction, its legs, its participants, its item in the queue; with all legs there it is accepted,
                 and matched with a waiting instruction of the counterparty, if one says the same
-    refuses     not_permitted, identifier_used, unknown_account, self_trade, unknown_calendar, bad_value_date, late,
-                bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off, over_limit
+    refuses     not_permitted, expelled, identifier_used, unknown_account, self_trade, unknown_calendar,
+                bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
+                venue_off, over_limit
     """
 
     def must_sign(self, books: Books, operation: Instruct) -> Iterator[bytes]:
@@ -81,6 +83,7 @@ class InstructRule:
 
     def execute(self, books: Books, operation: Instruct, place: BlockContext) -> None:
         permissions.require(books, place, operation.by, operation.code)
+        require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
         identifier = operation.id
         if books.row(InstructionRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
@@ -127,7 +130,7 @@ class AddLegsRule:
     signed by   by
     needs       an instruction that lacks legs; the number of the next leg; the settlement day still to come
     changes     the legs, the participants; with the last leg the instruction is entered, as under *instruct*
-    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, bad_legs,
+    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, bad_legs, expelled,
                 for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off;
                 with the last one: bad_value_date, late, over_limit
     """
@@ -143,6 +146,7 @@ class AddLegsRule:
         require_open(row)
         if row.processing is not Processing.PENDING or operation.first != row.legs_there:
             raise Refused(Reason.BAD_LEGS, f"the next leg is {row.legs_there}")
+        require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
         take_legs(books, place, operation.instruction, row, operation.legs)
 
 

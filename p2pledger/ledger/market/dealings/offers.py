@@ -16,6 +16,7 @@ from typing import Any, ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
@@ -132,7 +133,7 @@ class TakeOfferRule:
     signed by   by
     needs       an offer that has not expired, of another party, with so many lots left; the price among the free units
     changes     the price to who made the offer, what it gives to who takes it; fewer lots, or no offer any more
-    refuses     unknown_offer, not_permitted, late, not_a_participant, self_trade, insufficient_encumbered,
+    refuses     unknown_offer, not_permitted, late, not_a_participant, self_trade, expelled, insufficient_encumbered,
                 insufficient_free, the guards
     """
 
@@ -150,6 +151,7 @@ class TakeOfferRule:
             raise Refused(Reason.NOT_A_PARTICIPANT)
         if same_party(books, operation.by, row.by):
             raise Refused(Reason.SELF_TRADE)
+        require_unexpelled(books, [row.by])
         if operation.lots > row.lots:
             raise Refused(Reason.INSUFFICIENT_ENCUMBERED, f"{row.lots} lots are left")
         given = row.gives_amount * operation.lots

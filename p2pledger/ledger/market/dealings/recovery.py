@@ -22,7 +22,8 @@ from typing import Any, ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
-from p2pledger.ledger.market.conditions.parties import has_role, holder_of
+from p2pledger.ledger.market.conditions.membership import RecoveredRow
+from p2pledger.ledger.market.conditions.parties import has_role, holder_of, party_named
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.ledger.tables import PartRow, Table
@@ -290,6 +291,8 @@ def _drop_change(books: Books, account: bytes) -> None:
 def _set_policy(books: Books, account: bytes, policy: Policy) -> None:
     row = require_account(books, account)
     books.put_account(account, replace(row, policy=Policy(policy.threshold, policy.keys, row.policy.version + 1)))
+    if party_named(books, account) is not None:
+        books.put(RecoveredRow, RecoveredRow.key(account), RecoveredRow(row.policy.version + 1))
 
 
 def _versions(books: Books, accounts: Sequence[bytes]) -> tuple[int, ...]:

@@ -16,7 +16,7 @@ nobody opens a network by taking or leaving a seat.
     the issuer of an asset                      the same, of this asset
     who takes part in a trade                   that trade; a venue thus those that it instructed
     regulators, auditors                        everything
-    a validator, by its node key                everything: its node holds it anyway
+    a validator or reader, by its node key      everything: its node holds it anyway
     the operator of a node, by the key of that  everything that this node tells
     everybody                                   assets, parties with their names and roles, calendars, rules, supply,
                                                 validators, headers and certificates; what became of a transaction whose
@@ -46,6 +46,7 @@ from p2pledger.ledger.books import Books, Readable, validators_in_force
 from p2pledger.ledger.market.conditions.claims import Claim, topic_key
 from p2pledger.ledger.market.conditions.custody import SUPERVISORS, entitled_to, is_supervisor
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, owner_of
+from p2pledger.ledger.market.conditions.membership import is_reader
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
 from p2pledger.ledger.tables import Register, Table
 from p2pledger.primitives.codec import U64_MAX
@@ -184,7 +185,7 @@ class Reader:
     def _all_because(self, state: Readable) -> str:
         if not is_closed(self._books):
             return "this network is open"
-        if validators_in_force(state, U64_MAX).signer_of(self.key) is not None:
+        if validators_in_force(state, U64_MAX).signer_of(self.key) is not None or is_reader(self._books, self.key):
             return "nodes hold everything"
         if any(is_supervisor(self._books, party) and self._signs_for(party) for party in self._named()):
             return SUPERVISORS
@@ -284,6 +285,9 @@ VIEWS: Final[Mapping[str, Tells]] = MappingProxyType(
         "instruction_list": Tells.OWN,
         "shortages": Tells.OWN,
         "order_records": Tells.OWN,
+        "proposals": Tells.PUBLIC,
+        "proposal": Tells.PUBLIC,
+        "rulebook": Tells.PUBLIC,
         "limits": Tells.OWN,
         "breaks": Tells.PUBLIC,
         "fail_rules": Tells.PUBLIC,
@@ -361,6 +365,7 @@ TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
         Table.ORDERS: Tells.ALL,
         Table.ORDERS_OVER: Keyed((0,)),
         Table.ESCROWS: Tells.ALL,
+        Table.GOVERNANCE: Tells.PUBLIC,
         Table.RULES: Tells.PUBLIC,
         Table.CORPORATE_ACTIONS: Tells.ALL,
         Table.CONTRACTS: Tells.ALL,

@@ -23,6 +23,7 @@ from p2pledger.ledger.market.reading.drafts import draft_tasks
 from p2pledger.ledger.market.reading.fails import buy_in_tasks, debt_tasks, price_tasks
 from p2pledger.ledger.market.reading.income import lacking, missing_text, unpaid_actions
 from p2pledger.ledger.market.reading.netting import is_funded_net, netting_tasks
+from p2pledger.ledger.market.reading.proposals import vote_tasks
 from p2pledger.ledger.market.reading.reasons import Standing, moved_text
 from p2pledger.ledger.market.reading.recovery import recovery_tasks
 from p2pledger.ledger.market.reading.repos import repo_tasks
@@ -76,6 +77,7 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
     lines += _funding_tasks(read, accounts)
     lines += price_tasks(read, assessments, accounts)
     lines += debt_tasks(read, accounts)
+    lines += vote_tasks(read, accounts)
     lines += _break_tasks(read, accounts)
     lines.sort(key=lambda line: (line.deadline_ms or U64_MAX, line.reference, line.what, line.account))
     return Tasks(party, read.name(party), read.place.time_ms, tuple(lines))

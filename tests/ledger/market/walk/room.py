@@ -65,6 +65,7 @@ from p2pledger.primitives.market.calendars import (
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
+from p2pledger.primitives.market.governance import GOVERNANCE_OPERATIONS
 from p2pledger.primitives.market.instructions import Leg, Origin
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.market.money import MoneyKind
@@ -93,6 +94,7 @@ from tests.ledger.market.market_world import (
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk import fails, netting, repos
 from tests.ledger.market.walk.credit import draw_credit
+from tests.ledger.market.walk.governance import draw_governance
 from tests.ledger.market.walk.keys import draw_draft, draw_recovery
 from tests.ledger.market.walk.stage import (
     COINS,
@@ -286,6 +288,8 @@ class Room:
             kind = self.pick([each for each in KINDS if each.rules_version <= self.stage.rules_version])
         if kind in NETTING_OPERATIONS:
             return netting.drawn(self, kind)
+        if kind in GOVERNANCE_OPERATIONS:
+            return draw_governance(self, kind)
         if kind in DRAFT_OPERATIONS:
             return draw_draft(self, kind)
         if kind in RECOVERY_OPERATIONS:

@@ -40,6 +40,7 @@ from typing import Any
 from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, Entitled, OpenAction, payment_for
+from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.conditions.money import Money
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.conditions.parties import accounts_of
@@ -56,6 +57,7 @@ from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import Holding, Lock, Table
 from p2pledger.primitives.market import actions, contracts, escrow, instructions, links, money, offers, orders
 from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, ReserveUnits
+from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.transactions import Issue, Operation, Redeem, Release, Transfer
@@ -198,6 +200,9 @@ class _Walked:
         match act:
             case Transfer():
                 ways.leave(act.asset, act.source, FREE, act.amount)
+                ways.gains.add((act.asset, act.target))
+            case PortHolding():
+                ways.leave(act.asset, act.account, FREE, allocated(self.before, act.account, act.asset, act.customer))
                 ways.gains.add((act.asset, act.target))
             case LockUnits():
                 ways.set_aside(act.asset, act.account, LOCKED, act.amount, act.controller)

@@ -1,0 +1,159 @@
+"""Proposals as people write and read them (docs/governance.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.primitives.changes import CHANGES, AdmitMember, Change, change_name, decode_change
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.field_words import meant
+from p2pledger.primitives.forms import Record, form_of
+from p2pledger.primitives.forms_text import Names, Plain, form_plain, operation_of, value_of
+from p2pledger.primitives.market.governance import NO_CHANGE, Decree, Option, Propose
+from p2pledger.primitives.names import account_named
+from p2pledger.primitives.saved_text import text_of, toml_of
+from p2pledger.primitives.shown import visible
+from p2pledger.primitives.typed_text import narrow
+
+__all__ = ["ProposalFile", "change_plain", "change_text", "option_names", "ranking_of"]
+
+_KINDS: Final = {change_name(kind): kind for kind in CHANGES.values()}
+_MOST_BYTES: Final = 1_048_576
+_CODE: Final = "bad_proposal"
+
+
+@dataclass(frozen=True, slots=True)
+class ProposalFile:
+    """The tables of a proposal. ``where`` names their source in errors."""
+
+    tables: Mapping[str, Any]
+    where: str = ""
+
+    @classmethod
+    def load(cls, path: Path) -> ProposalFile:
+        try:
+            with path.open("rb") as file:
+                data = file.read(_MOST_BYTES + 1)
+        except OSError as error:
+            raise InvalidInput(f"{path} cannot be read", why=error.strerror or str(error), code="no_file") from None
+        if len(data) > _MOST_BYTES:
+            raise InvalidInput("this is no proposal", where=str(path), why="it is larger than 1 MiB", code=_CODE)
+        return cls(toml_of(text_of(data, str(path), code=_CODE), str(path), "the proposal", code=_CODE), str(path))
+
+    def proposal(self, by: bytes, salt: bytes, names: Names) -> Propose:
+        """InvalidInput names the option, the change and the field that is wrong."""
+        try:
+            _require_keys(self.tables, ("title", "height", "change", "option"))
+            if ("change" in self.tables) == ("option" in self.tables):
+                raise InvalidInput("a proposal has either [[change]] or [[option]] tables", code=_CODE)
+            if "change" in self.tables:
+                options = [{"name": "yes", "changes": _changes(self.tables, names)}]
+            else:
+                options = [_option(table, names) for table in _tables(self.tables, "option")]
+            given = {key: self.tables[key] for key in ("title", "height") if key in self.tables}
+            made = operation_of("propose", {"by": by, "options": options, **given}, names, salt)
+        except InvalidInput as error:
+            raise _within(self.where, error) from None
+        assert isinstance(made, Propose), "an operation is made by its name"
+        return made
+
+    def decree(self, by: bytes, salt: bytes, names: Names) -> Decree:
+        made = self.proposal(by, salt, names)
+        if made.height or made.options[1:]:
+            raise InvalidInput("a decree has neither options nor a height", where=self.where, code=_CODE)
+        return Decree(by, salt, made.title, made.options[0].changes)
+
+
+def _within(where: str, error: InvalidInput) -> InvalidInput:
+    error.where = ", ".join(filter(None, (where, error.where)))
+    return error
+
+
+def _require_keys(table: Mapping[str, Any], known: Collection[str]) -> None:
+    for key in table:
+        if key not in known:
+            hint = meant(key, list(known)) or f"It has {', '.join(known)}"
+            raise InvalidInput(f"there is no field {key!r}", hint=hint, code=_CODE)
+
+
+def _tables(around: Mapping[str, Any], key: str) -> list[dict[str, Any]]:
+    found = around.get(key)
+    tables = [found] if isinstance(found, dict) else found
+    if not isinstance(tables, list) or not tables or not all(isinstance(table, dict) for table in tables):
+        raise InvalidInput(f"{key} must be one or more tables", hint=f"Begin each with [[{key}]]", code=_CODE)
+    return tables
+
+
+def _option(table: Mapping[str, Any], names: Names) -> dict[str, Plain]:
+    name = table.get("name")
+    try:
+        _require_keys(table, ("name", "change"))
+        return {"changes": _changes(table, names), **({} if name is None else {"name": name})}
+    except InvalidInput as error:
+        raise _within(f"option {name!r}", error) from None
+
+
+def _changes(around: Mapping[str, Any], names: Names) -> list[bytes]:
+    changes = []
+    for number, table in enumerate(_tables(around, "change"), start=1):
+        try:
+            change = _change(table, names)
+        except InvalidInput as error:
+            raise _within(f"change {number}", error) from None
+        if isinstance(change, AdmitMember):  # Later changes may name it.
+            names = replace(names, accounts={change.name: account_named(change.name), **names.accounts})
+        changes.append(change.encode())
+    return changes
+
+
+def _change(table: Mapping[str, Any], names: Names) -> Change:
+    name = str(table.get("do", "")).strip().replace("-", "_")
+    if name not in _KINDS:
+        what = f"{name!r} is no change" if name else "field do is missing"
+        raise InvalidInput(what, hint=meant(name, _KINDS) or f"It is one of {', '.join(_KINDS)}", code=_CODE)
+    fields = {key: value for key, value in table.items() if key != "do"}
+    change: Change = value_of(Record(name, _KINDS[name]), fields, names)
+    return change
+
+
+def change_plain(data: bytes, names: Names) -> dict[str, Plain]:
+    """An encoded change as its table in a file."""
+    change = decode_change(data)
+    form = form_of(type(change))
+    values = {field.name: getattr(change, field.name) for field in form}
+    return {"do": change_name(type(change)), **form_plain(form, values, names)}
+
+
+def change_text(data: bytes, names: Names) -> str:
+    """The same in one line. A draft may hold bytes that are no change."""
+    try:
+        plain = change_plain(data, names)
+    except PeerFault:
+        return "a malformed change, which the ledger will refuse"
+    kind = plain.pop("do")
+    fields = [f"{key}={','.join(value) if isinstance(value, list) else value}" for key, value in plain.items() if value]
+    return visible("  ".join([kind, *fields]))
+
+
+def option_names(options: Sequence[Option]) -> list[str]:
+    """By number. The only option of a proposal is called yes, whatever its proposer has called it."""
+    return ["no", *([option.name for option in options] if options[1:] else ["yes"])]
+
+
+def ranking_of(text: str, options: Sequence[Option]) -> tuple[int, ...]:
+    """From yes, no, abstain, or the names or numbers of options with commas between them."""
+    if text.strip().lower() == "abstain":
+        return ()
+    names, ranking = option_names(options), []
+    for word in [part.strip() for part in text.replace("\N{FULLWIDTH COMMA}", ",").split(",")]:
+        plain = narrow(word).lower()
+        found = [NO_CHANGE] if plain == "no" else [at for at, name in enumerate(names) if name == word]
+        found = found or [at for at, name in enumerate(names) if plain in (name.lower(), str(at))]
+        if len(found) != 1 or found[0] in ranking:
+            hint = f"Vote abstain, or name the best of these first, each once: {visible(', '.join(names))}"
+            raise InvalidInput(f"{text!r} is no vote on this proposal", hint=hint, code="bad_vote")
+        ranking += found
+    return tuple(ranking)

@@ -1,0 +1,108 @@
+"""Membership: who was admitted by vote, which nodes may read, and what an expelled member may still do.
+
+Every account of an expelled member carries a flag. The core leaves whatever such an account signs to the rules here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import ClassVar, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.parties import holder_of, party_named, same_party
+from p2pledger.ledger.rule import Refused
+from p2pledger.ledger.tables import AccountFlag, PartRow, Table
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.forms import Operation, operation_name
+from p2pledger.primitives.market.drafts import ExecuteDraft
+from p2pledger.primitives.market.parties import Allocate
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.transactions import Transfer
+
+__all__ = [
+    "WIND_DOWN",
+    "MemberRow",
+    "ReaderRow",
+    "RecoveredRow",
+    "is_expelled",
+    "is_reader",
+    "require_may_sign",
+    "require_unexpelled",
+]
+
+_EXPELLED: Final = int(AccountFlag.EXPELLED)
+
+WIND_DOWN: Final = frozenset({
+    "release", "redeem", "set_policy", "pay", "unstake", "cross", "appeal", "revoke_claim",
+    "fulfil_escrow", "return_escrow", "withdraw_offer", "pay_across", "release_payment", "cancel_payment",
+    "announce_action", "withdraw_action", "fund_action", "service_bond", "attest", "reconcile", "end_link",
+    "secure_contract", "release_collateral", "exercise_contract", "end_contract", "publish_value",
+    "move_repo_margin", "reprice_repo", "substitute_repo", "end_repo", "deliver_repo_part", "pair_off_repos",
+    "close_out_repos", "set_hold", "cancel", "lock_instruction", "settle", "allow_partial", "settle_part",
+    "authorise_penalties", "end_limit", "release_units", "leave_market", "post_cover", "withdraw_cover", "close_cycle",
+    "post_draft", "sign_draft", "execute_draft", "decline_draft", "set_recovery", "start_recovery", "cancel_recovery",
+})  # fmt: skip
+"""The operations that serve or end what was agreed before. All others are new business."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberRow(PartRow):
+    """By account: a member that the genesis does not name."""
+
+    table: ClassVar[Table] = Table.GOVERNANCE
+    kind: ClassVar[int] = 0
+
+
+@dataclass(frozen=True, slots=True)
+class ReaderRow(PartRow):
+    """By node key: a node that gets all blocks."""
+
+    table: ClassVar[Table] = Table.GOVERNANCE
+    kind: ClassVar[int] = 1
+
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveredRow(PartRow):
+    """By party: its keys were lost or stolen once, so those in the genesis open no session any more."""
+
+    table: ClassVar[Table] = Table.GOVERNANCE
+    kind: ClassVar[int] = 2
+
+    policy_version: int
+
+
+def is_reader(books: Books, key: bytes) -> bool:
+    """Whether a vote has admitted the node of this key."""
+    return len(key) == 32 and books.row(ReaderRow, ReaderRow.key(key)) is not None
+
+
+def is_expelled(books: Books, account: bytes) -> bool:
+    """Whether the account belongs to an expelled member."""
+    row = books.account(account)
+    return row is not None and bool(row.flags & _EXPELLED)
+
+
+def require_unexpelled(books: Books, accounts: Iterable[bytes]) -> None:
+    """``expelled``, with the member's name, if one of these accounts belongs to an expelled member."""
+    for account in accounts:
+        if is_expelled(books, account):
+            party = party_named(books, holder_of(books, account))
+            raise Refused(Reason.EXPELLED, "" if party is None else party.name)
+
+
+def require_may_sign(books: Books, account: bytes, operation: Operation, transaction: Sequence[Operation]) -> None:
+    """``expelled`` if the signer of an operation is expelled and the operation is new business."""
+    if is_expelled(books, account) and not _winds_down(books, account, operation, transaction):
+        require_unexpelled(books, [account])
+
+
+def _winds_down(books: Books, account: bytes, operation: Operation, transaction: Sequence[Operation]) -> bool:
+    if isinstance(operation, Transfer):
+        # With a leg from somebody else it would be a trade.
+        legs = [one for one in transaction if not isinstance(one, ExecuteDraft)]
+        return all(isinstance(one, Transfer) and same_party(books, account, one.source) for one in legs)
+    if isinstance(operation, Allocate):
+        return not operation.source  # It may give to its customers, but not take from them.
+    return operation_name(type(operation)) in WIND_DOWN

@@ -1,0 +1,95 @@
+"""Porting: the customers of an expelled member take their holdings to another custodian, without its signature."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.conditions.custody import allocated, is_omnibus
+from p2pledger.ledger.market.conditions.membership import is_expelled
+from p2pledger.ledger.market.conditions.omnibus import credit_customer, reallocate, require_unordered
+from p2pledger.ledger.market.conditions.parties import Owner, holder_of
+from p2pledger.ledger.market.conditions.registration import require_fitting
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.move import move
+from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
+from p2pledger.ledger.tables import NOBODY
+from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.governance import PortAccount, PortHolding
+from p2pledger.primitives.market.parties import RegisterAccount
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["RULES"]
+
+
+class PortAccountRule:
+    """Gives an account a new custodian, and new keys, since the old custodian may hold the present ones.
+
+    who may     the owner of an account whose custodian is expelled
+    signed by   the account's owner, then custodian
+    needs       a custodian and an upper account as for *register_account*; a policy of the next version
+    changes     the account's custodian and policy; no unit moves
+    refuses     bad_custody, not_permitted, bad_policy_version
+    """
+
+    def must_sign(self, books: Books, operation: PortAccount) -> Iterator[bytes]:
+        yield holder_of(books, operation.account)
+        yield operation.custodian
+
+    def execute(self, books: Books, operation: PortAccount, place: BlockContext) -> None:
+        account, custodian = operation.account, operation.custodian
+        row = books.row(Owner, account)
+        if row is None or not is_expelled(books, row.custodian):
+            raise Refused(Reason.BAD_CUSTODY, "its custodian is not expelled")
+        permissions.require(books, place, custodian, RegisterAccount.code)
+        require_fitting(books, RegisterAccount(account, row.owner, custodian, row.tier, row.kind, operation.upper))
+        entry = require_account(books, account)
+        if operation.policy.version != entry.policy.version + 1:
+            raise Refused(Reason.BAD_POLICY_VERSION)
+        books.put(Owner, account, replace(row, custodian=custodian, upper=operation.upper or NOBODY))
+        books.put_account(account, replace(entry, policy=operation.policy))
+
+
+class PortHoldingRule:
+    """Moves all of a customer's share of one asset out of an omnibus account.
+
+    who may     a customer of an expelled member
+    signed by   customer, then the owner of the target
+    needs       an omnibus account of an expelled member; as the target an account of the customer, or an omnibus
+                account; a share that no order reaches
+    changes     the units move; in an omnibus account they become the customer's share again
+    refuses     bad_custody, insufficient_allocation, order_stops, the guards
+    """
+
+    def must_sign(self, books: Books, operation: PortHolding) -> Iterator[bytes]:
+        yield operation.customer
+        yield holder_of(books, operation.target)
+
+    def execute(self, books: Books, operation: PortHolding, place: BlockContext) -> None:
+        account, customer, asset, target = operation.account, operation.customer, operation.asset, operation.target
+        if not is_omnibus(books, account) or not is_expelled(books, account):
+            raise Refused(Reason.BAD_CUSTODY, "no omnibus account of an expelled member")
+        is_own = holder_of(books, target) == customer
+        if is_expelled(books, target) or not (is_own or is_omnibus(books, target)):
+            raise Refused(Reason.BAD_CUSTODY, "the target is not the customer's, nor an omnibus account")
+        share = allocated(books, account, asset, customer)
+        if not share:
+            raise Refused(Reason.INSUFFICIENT_ALLOCATION, "share")
+        require_unordered(books, place, account, asset, customer, share)
+        reallocate(books, account, asset, customer, b"", share)
+        before = books.holding(asset, target).free
+        move(books, place, Movement(asset, account, FREE_SPOT, target, FREE_SPOT, share, Cause.OWNER, operation.code))
+        if not is_own:
+            if books.holding(asset, target).free < before + share:
+                raise Refused(Reason.ORDER_STOPS, "an order would take them from the new custodian")
+            credit_customer(books, target, asset, customer, share)
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {PortAccount: PortAccountRule(), PortHolding: PortHoldingRule()}
+)

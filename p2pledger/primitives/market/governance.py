@@ -1,0 +1,142 @@
+"""Operations of governance: proposals, votes and decrees, and how customers leave an expelled custodian.
+
+What a proposal can change stands in ``primitives/changes.py``; the rules are in ``ledger/market/governance/``.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar, Final, TypeAlias
+
+from p2pledger.primitives import fields
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.field_types import Account, AssetName, Reference, Salt
+from p2pledger.primitives.forms import OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.hashing import PROPOSAL_TAG, tagged_hash
+from p2pledger.primitives.policies import Policy
+
+__all__ = [
+    "GOVERNANCE_OPERATIONS",
+    "MOST_CHANGES",
+    "MOST_CHANGE_BYTES",
+    "MOST_OPTIONS",
+    "NO_CHANGE",
+    "CastVote",
+    "Decree",
+    "Option",
+    "PortAccount",
+    "PortHolding",
+    "Propose",
+    "WithdrawProposal",
+]
+
+MOST_OPTIONS: Final = 8
+MOST_CHANGES: Final = 64
+"""In all options of a proposal together."""
+MOST_CHANGE_BYTES: Final = 4_096
+NO_CHANGE: Final = 0
+"""The option that every proposal has. The others count from 1."""
+
+_Change: TypeAlias = Annotated[bytes, fields.Blob("change", 1, MOST_CHANGE_BYTES)]
+_Title: TypeAlias = Annotated[str, within(1, 200)]
+
+
+@dataclass(frozen=True, slots=True)
+class Option(Formed):
+    """Encoded changes that are made together or not at all."""
+
+    name: Annotated[str, within(1, 32)]
+    changes: Annotated[tuple[_Change, ...], within(1, MOST_CHANGES)]
+
+
+@dataclass(frozen=True, slots=True)
+class Propose(Operation):
+    """Puts changes of the network to the vote. They are not enacted before ``height``. Signed by ``by``.
+
+    ``p2pledger proposal make`` makes it from a file.
+    """
+
+    code: ClassVar[int] = 20
+    rules_version: ClassVar[int] = 4
+    by: Account
+    salt: Salt
+    title: _Title
+    options: Annotated[tuple[Option, ...], within(1, MOST_OPTIONS)]
+    height: Annotated[int, within(0, 2**62)] = 0
+
+    @property
+    def id(self) -> bytes:
+        """Commits to the whole text, so that a vote can count for no other."""
+        return tagged_hash(PROPOSAL_TAG, encode(self.values()))
+
+
+@dataclass(frozen=True, slots=True)
+class CastVote(Operation):
+    """Ranks the options of a proposal, best first. 0 is no change, so 1 means yes, 0 no, and none abstains. Signed by
+    ``by``."""
+
+    code: ClassVar[int] = 21
+    rules_version: ClassVar[int] = 4
+    by: Account
+    proposal: Reference
+    ranking: Annotated[
+        tuple[Annotated[int, fields.Number("option", 0, MOST_OPTIONS)], ...], within(0, MOST_OPTIONS + 1)
+    ]
+
+
+@dataclass(frozen=True, slots=True)
+class WithdrawProposal(Operation):
+    """Takes an open proposal back. Signed by ``by``, who made it."""
+
+    code: ClassVar[int] = 18
+    rules_version: ClassVar[int] = 4
+    by: Account
+    proposal: Reference
+
+
+@dataclass(frozen=True, slots=True)
+class Decree(Operation):
+    """Makes changes without a vote. Signed by ``by``, the designated operator.
+
+    ``p2pledger proposal decree`` makes it from a file.
+    """
+
+    code: ClassVar[int] = 22
+    rules_version: ClassVar[int] = 4
+    by: Account
+    salt: Salt
+    title: _Title
+    changes: Annotated[tuple[_Change, ...], within(1, MOST_CHANGES)]
+
+    @property
+    def id(self) -> bytes:
+        return tagged_hash(PROPOSAL_TAG, encode(self.values()))
+
+
+@dataclass(frozen=True, slots=True)
+class PortAccount(Operation):
+    """Gives an account of an expelled custodian a new custodian and the next version of its policy. Signed by the
+    account's owner and the new custodian."""
+
+    code: ClassVar[int] = 23
+    rules_version: ClassVar[int] = 4
+    account: Account
+    custodian: Account
+    policy: Policy
+    upper: Annotated[Account, OPTIONAL] = b""
+
+
+@dataclass(frozen=True, slots=True)
+class PortHolding(Operation):
+    """Moves a customer's share out of the omnibus account of an expelled member. Signed by the customer and the owner
+    of the target."""
+
+    code: ClassVar[int] = 24
+    rules_version: ClassVar[int] = 4
+    account: Account
+    customer: Account
+    asset: AssetName
+    target: Account
+
+
+GOVERNANCE_OPERATIONS: Final = (WithdrawProposal, Propose, CastVote, Decree, PortAccount, PortHolding)

@@ -1,0 +1,96 @@
+"""The commands of governance on a running cluster, with the files of the manual and with wrong ones."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from p2pledger.api.proposals import ProposalFile, change_plain, ranking_of
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.forms_text import Names
+
+MANUAL = (Path(__file__).parents[2] / "docs" / "governance.md").read_text(encoding="utf-8")
+ADMISSION, CHOICE = re.findall(r"```toml\n(.*?)```", MANUAL, re.S)
+
+
+def read(path, data):
+    path.write_bytes(data)
+    return ProposalFile.load(path).proposal(bytes(32), bytes(16), Names())
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_file_from_windows_is_the_same_proposal_and_reads_back(encoding, tmp_path):
+    made = read(tmp_path / "p.toml", ADMISSION.replace("\n", "\r\n").encode(encoding))
+    assert made == read(tmp_path / "p.toml", ADMISSION.encode())
+    tables = {"title": made.title, "change": [change_plain(change, Names()) for change in made.options[0].changes]}
+    assert ProposalFile(tables).proposal(bytes(32), bytes(16), Names()) == made
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "said"),
+    [
+        ("seat_validator", "seat_validater", "change 2.*Did you mean seat_validator"),
+        ("roles =", "role =", "change 1.*Did you mean roles"),
+        ('"bank"', '"banker"', "change 1, roles 1"),
+        ("8139", "", "change 2"),
+        ('do = "admit_member"', "", "do is missing"),
+        ("title", "titel", "Did you mean title"),
+        ("title", "#", "title is missing"),
+        ("[[change]]", "[change]", "not TOML"),
+        (ADMISSION, 'title = "x"\nchange = 3', "one or more tables"),
+        (ADMISSION, "height = 1", "either"),
+    ],
+    ids=range(10),
+)
+def test_a_wrong_file_says_where(old, new, said, tmp_path):
+    with pytest.raises(InvalidInput, match=said) as caught:
+        read(tmp_path / "p.toml", ADMISSION.replace(old, new).encode())
+    assert "p.toml" in caught.value.where
+
+
+def test_votes_as_people_type_them(tmp_path):
+    options = read(tmp_path / "p.toml", CHOICE.encode()).options
+    assert [ranking_of(text, options) for text in ("More, NO ,less", "2", "Abstain")] == [(2, 0, 1), (2,), ()]
+    for text in ("yes", "", "more,more", "3"):
+        with pytest.raises(InvalidInput, match="no, less, more"):
+            ranking_of(text, options)
+
+
+def test_a_cluster_is_governed(p2pledger, young_place, tmp_path):
+    def run(*words, code=0):
+        done = p2pledger(*words, *young_place)
+        assert done.code == code, done.talk
+        return done
+
+    def file(text):
+        (tmp_path / "p.toml").write_text(text, encoding="utf-8")
+        return tmp_path / "p.toml"
+
+    assert "below one batch" in run("proposal", "make", "--set", "block_bytes=100", "--by", "CCDC", code=1).talk
+    upgrade = 'title = "x"\nchange = [{ do = "activate_rules", version = 5 }]'
+    assert "--unknown-rules" in run("proposal", "make", file(upgrade), "--by", "CCDC", code=2).talk
+    ranked = 'title = "\\u202eRank"\nchange = [{ do = "set_voting_rule", question = "parameters", method = "ranked" }]'
+    assert run("proposal", "make", file(ranked), "--by", "CCDC", "--json").values["number"] == 1
+    assert "proposal 1 of CCDC" in run("tasks", "CSDC").data
+    run("proposal", "vote", 1, "yes", "--by", "CCDC")
+    assert "voted_twice" in run("proposal", "vote", 1, "no", "--by", "CCDC", code=1).data
+    run("proposal", "show", 1, "--wait", "--timeout", 0.1, code=5)
+    run("proposal", "vote", 1, "yes", "--by", "CSDC")
+    assert "\u202e" not in run("proposal", "show", 1, "--wait").data + run("proposal", "list").data
+
+    run("proposal", "make", file(CHOICE), "--by", "CSDC")
+    run("proposal", "vote", 2, "more,no,less", "--by", "CCDC")
+    run("proposal", "vote", 2, "more", "--by", "CSDC")
+    assert "winner: more" in run("proposal", "show", 2, "--wait").data
+    height = run("proposal", "show", 2, "--json").values["proposal"]["enacted_height"]
+    assert run("rulebook", "--since", height - 1, "--json").values["changes"] == [
+        {"section": "parameters", "name": "due_per_block", "before": {"value": 1_024}, "after": {"value": 2_048}}
+    ]
+    assert run("rulebook", "--at", 1, "--json").values["rules"]["voting"]["parameters"]["method"] == "threshold"
+
+    drafted = run("proposal", "make", file(ADMISSION), "--by", "CCDC", "--draft", tmp_path / "p.draft")
+    assert "seat_validator  name=BANK-H" in drafted.data
+    run("proposal", "make", file(ADMISSION), "--by", "CCDC")
+    run("proposal", "withdraw", 3, "--by", "CCDC")
+    assert "withdrawn" in run("proposal", "show", 3, "--wait", code=1).data
+    assert "beyond_powers" in run("proposal", "decree", "--set", "due_per_block=9", "--by", "CCDC", code=1).data

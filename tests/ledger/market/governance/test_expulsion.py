@@ -1,0 +1,135 @@
+"""Expulsion ends votes and new business, and nothing else. ``World`` holds the core against Python in every block."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.ledger.market.conditions.custody import allocated, entitlement
+from p2pledger.ledger.market.conditions.membership import WIND_DOWN
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives import changes as to
+from p2pledger.primitives.credit_statements import CheckVerdict
+from p2pledger.primitives.forms_text import NAMES
+from p2pledger.primitives.market.governance import CastVote, PortAccount, PortHolding
+from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin
+from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.transactions import Transfer
+from tests.ledger.market.governance.council import VOTERS, YES, council, enact, proposal, propose, rules, status, vote
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, account, opened
+from tests.ledger.market.trading import TODAY, affirm, dvp, instruct, lock, matched, offer
+from tests.ledger.small_market import key
+
+ALICE, BOB, CAROL, BROKER, DEALER, CSDC, SSE = map(
+    account, ("alice", "bob", "carol", "broker", "dealer", "csdc", "sse")
+)
+POOL, OTHER_POOL, KEPT = (opened("alice", name) for name in ("pool", "other pool", "kept"))
+
+
+def test_agreed_trades_settle_and_the_vote_moves_nothing():
+    world = council()
+    world.do(lock(matched(world, settle_day=TODAY + 1), "alice"), "alice")
+    matched(world, dvp(quantity=5, price=400), settle_day=TODAY + 1)
+    holdings = world.version.table_root(Table.HOLDINGS)
+    enact(world, to.ExpelMember(ALICE))
+    assert world.version.table_root(Table.HOLDINGS) == holdings
+    world.wait_until(world.now_ms + DAY_MS)
+    assert (world.free("bob", BOND), world.free("alice", CASH)) == (1_015, 51_400)
+
+
+def test_no_way_leads_to_a_new_trade_until_it_is_reinstated():
+    world = council()
+    own, others, waiting = offer("alice"), offer("bob"), instruct("bob", dvp(), "alice")
+    world.do(
+        [own, others, waiting, AuthoriseVenue(ALICE, SSE, True), SetVenue(CSDC, BOND, SSE, True)],
+        "alice",
+        "bob",
+        "csdc",
+    )
+    enact(world, to.ExpelMember(ALICE))
+    trade = [Transfer(ALICE, BOB, BOND, 1), Transfer(BOB, ALICE, CASH, 1)]
+    for operations in (
+        trade,
+        offer("alice"),
+        TakeOffer(others.id, ALICE, 1),
+        instruct("alice", dvp(), "bob"),
+        affirm(waiting, "alice"),
+    ):
+        world.refuse("expelled", operations, "bob", "alice", rule="alice")
+    world.refuse("expelled", TakeOffer(own.id, BOB, 1), "bob")
+    world.refuse("expelled", instruct("bob", dvp(), "alice"), "bob")
+    world.refuse("expelled", instruct("sse", dvp(), origin=Origin.VENUE), "sse")
+    verdicts, _ = world.version.check_trades(world.now_ms, SSE, ALICE, BOND, (1).to_bytes(8, "big"))
+    assert list(verdicts) == [CheckVerdict.RESTRICTED]
+    world.do(WithdrawOffer(own.id, ALICE), "alice")
+    world.do(trade[0], "alice")
+    enact(world, to.ReinstateMember(ALICE))
+    world.do(trade, "alice", "bob")
+
+
+def test_its_seat_and_its_votes_end():
+    world, note = council(), to.SetBylaw("note", "a text")
+    voted, unvoted = propose(world, note), propose(world, note)
+    vote(world, voted, YES, "broker", "csdc", "ccdc")
+    enact(world, to.ExpelMember(BROKER))
+    world.refuse("expelled", CastVote(BROKER, unvoted.id, YES), "broker")
+    world.refuse("expelled", proposal(note, by="broker"), "broker")
+    world.refuse("expelled", proposal(to.SeatValidator("broker", key("new").public_key)), "csdc")
+    vote(world, voted, YES, "pboc")
+    assert status(world, voted) == "open", "three of six"
+    vote(world, voted, YES, "icbc")
+    assert status(world, voted) == "accepted"
+    assert [set(one["names"]) for one in rules(world, "next_validators").values()] == [set(VOTERS) - {"broker"}]
+
+
+@pytest.fixture
+def custody():
+    """The broker holds 200 bonds for Bob and 100 for Carol in its pool, and keeps an account of Alice with its key."""
+    world = council()
+    for name, entry in (
+        ("pool", RegisterAccount(POOL, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)),
+        ("other pool", RegisterAccount(OTHER_POOL, DEALER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)),
+        ("kept", RegisterAccount(KEPT, ALICE, BROKER, Tier.INVESTOR, AccountKind.SEGREGATED, POOL)),
+    ):
+        world.open("alice", name)
+        world.do(entry, "alice", "broker", "dealer", "csdc", name)
+    world.do([Transfer(ALICE, POOL, BOND, 310), Transfer(ALICE, KEPT, BOND, 50)], "alice")
+    world.do([Allocate(POOL, b"", BOB, BOND, 200), Allocate(POOL, b"", CAROL, BOND, 100)], "broker")
+    return world
+
+
+def test_customers_leave_its_omnibus_account_and_it_cannot_take_their_shares(custody):
+    world, leaving = custody, PortHolding(POOL, BOB, BOND, OTHER_POOL)
+    world.refuse("bad_custody", leaving, "bob", "dealer")
+    enact(world, to.ExpelMember(BROKER))
+    world.refuse("expelled", Allocate(POOL, BOB, b"", BOND, 1), "broker")
+    world.refuse("insufficient_allocation", Transfer(POOL, BROKER, BOND, 11), "broker", "pool")
+    world.do(Allocate(POOL, b"", CAROL, BOND, 10), "broker")
+    for alone in ("bob", "dealer"):
+        world.refuse("unauthorised", leaving, alone)
+    world.refuse("bad_custody", replace(leaving, target=ALICE), "bob", "alice")
+    world.do(leaving, "bob", "dealer")
+    world.refuse("insufficient_allocation", leaving, "bob", "dealer")
+    world.do(PortHolding(POOL, CAROL, BOND, CAROL), "carol")
+    assert (allocated(world.books, OTHER_POOL, BOND, BOB), world.free("carol", BOND)) == (200, 110)
+    assert world.books.holding(BOND, POOL).total == 0
+
+
+def test_an_account_gets_another_custodian_and_other_keys(custody):
+    world = custody
+    leaving = PortAccount(KEPT, DEALER, replace(Policy.of(key("dealer").public_key), version=2), OTHER_POOL)
+    world.refuse("bad_custody", leaving, "alice", "dealer")
+    enact(world, to.ExpelMember(BROKER))
+    world.refuse("unauthorised", leaving, "dealer", "kept")
+    world.refuse("bad_custody", replace(leaving, upper=POOL), "alice", "dealer")
+    world.do(leaving, "alice", "dealer")
+    world.refuse("unauthorised", Transfer(KEPT, BOB, BOND, 50), "broker", "kept")
+    world.do(Transfer(KEPT, BOB, BOND, 50), "dealer")
+    assert entitlement(world.books, DEALER, KEPT)
+    assert not entitlement(world.books, BROKER, KEPT)
+
+
+def test_what_winds_down_are_operations():
+    assert NAMES.keys() >= WIND_DOWN
