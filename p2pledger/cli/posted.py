@@ -195,6 +195,6 @@ def _tell(draft: PostedDraft, as_json: bool) -> None:
         emit("p2pledger.posted_draft/1", _plain(draft))
         return
     print(draft.text())
-    print_term_sheets(draft.operations, names)
+    print_term_sheets(draft.operations, draft.names)
     if draft.status == "open":
         say(f"next: p2pledger draft sign {draft.id.hex()} {quote(draft.missing[0])}")
