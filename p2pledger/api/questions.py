@@ -34,6 +34,7 @@ from p2pledger.primitives.answers import (
 )
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.credit_statements import MOST_CHECKS, ChecksAnswer, Limits
+from p2pledger.primitives.evidence_statements import EvidenceList
 from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.field_types import Account, AssetName, Digest, Reference
 from p2pledger.primitives.genesis import Genesis
@@ -356,6 +357,11 @@ class Questions(Connection):
     async def breaks(self, asset: AssetName = b"", *, with_closed: bool = False) -> Viewed[Breaks]:
         """Mirrors (one, or all) that do not hold what their registers outside do; ``with_closed``: or did not."""
         return await self.view(Breaks, "breaks", asset, with_closed)
+
+    @checked
+    async def evidence(self, *, after: bytes = b"") -> Viewed[EvidenceList]:
+        """The validators that were reported for signing twice: a page of up to 1,000."""
+        return await self.view(EvidenceList, "evidence", after)
 
     @checked
     async def actions(self, asset: AssetName) -> Viewed[Actions]:

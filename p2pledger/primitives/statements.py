@@ -14,6 +14,7 @@ from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.credit_statements import Limits
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.evidence_statements import EvidenceList
 from p2pledger.primitives.fail_statements import FailRules, Penalties
 from p2pledger.primitives.forms import form_of, function_of, reader_of
 from p2pledger.primitives.governance_statements import Proposals, ProposalStatement, Rulebook
@@ -725,6 +726,7 @@ Record = (
     | InstructionReasons
     | OrderRecords
     | Breaks
+    | EvidenceList
     | Limits
     | Proposals
     | ProposalStatement

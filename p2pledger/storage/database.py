@@ -281,13 +281,13 @@ class Connection:
             self.run(f"PRAGMA application_id = {self.kind.application_id}")
             self.run(f"PRAGMA user_version = {FORMAT_VERSION}")
 
-    def check_owner(self, network_id: bytes, node_key: bytes) -> None:
-        """WrongStore unless the file belongs to this node of this network."""
+    def check_owner(self, network_id: bytes, node_key: bytes | None) -> None:
+        """WrongStore unless the file belongs to this node (None: any) of this network."""
         for noun, name, expected in (("network", "network_id", network_id), ("node", "node_key", node_key)):
             found = self.meta(name)
             if found is None:
                 raise damage(self.kind.name, META.name, f"{self.kind.name} is damaged", f"it has no {name}")
-            if found != expected:
+            if expected is not None and found != expected:
                 raise WrongStore(
                     f"{self.kind.name} belongs to {noun} {found.hex()}",
                     why=f"this is {noun} {expected.hex()}",

@@ -236,11 +236,11 @@ class Store:
         return store
 
     @classmethod
-    def read(cls, directory: Path, *, network_id: bytes, node_key: bytes, name: str) -> Store:
+    def read(cls, directory: Path, *, network_id: bytes, node_key: bytes | None, name: str) -> Store:
         """Open the store of a node that does not run, to read it only: also one that nobody can write to.
 
         Nothing in it changes, so ``commit`` fails. DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or
-        StorageFailed, also where a file is missing.
+        StorageFailed, also where a file is missing. ``node_key`` None: whichever node it belongs to.
         """
         lock = DirectoryLock(directory, name, reading=True)
         connections: list[Connection] = []

@@ -28,6 +28,7 @@ ASKED = {
     "income": ("broker-1",),
     "tasks": ("broker-2",),
     "breaks": (),
+    "fork evidence": (),
     "portfolio": ("broker-1",),
     "money supply": (),
     "orders list": (),

@@ -290,6 +290,7 @@ VIEWS: Final[Mapping[str, Tells]] = MappingProxyType(
         "rulebook": Tells.PUBLIC,
         "limits": Tells.OWN,
         "breaks": Tells.PUBLIC,
+        "evidence": Tells.PUBLIC,
         "fail_rules": Tells.PUBLIC,
         "penalties": Tells.OWN,
         "settled": Tells.OWN,
