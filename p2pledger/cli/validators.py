@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.validators import Validators
 
-__all__ = ["app"]
+__all__ = ["app", "validator_sets"]
 
 app = typer.Typer(help="Who keeps the ledger, and how that changes.", no_args_is_help=True)
 
@@ -40,7 +40,7 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
     from p2pledger.cluster.remote import Remote
 
     remote = Remote(directory)
-    height, epoch, sets, culprits = trio.run(_sets, remote, node)
+    height, epoch, sets, culprits = trio.run(validator_sets, remote, node)
     genesis = remote.consortium.genesis
     if as_json:
         emit(
@@ -111,7 +111,7 @@ def propose(
     genesis = remote.consortium.genesis
     if genesis.engine != "simplex":
         raise InvalidInput(f"validators do not change so under {genesis.engine}", code="wrong_engine")
-    _, epoch, sets, _ = trio.run(_sets, remote, node)
+    _, epoch, sets, _ = trio.run(validator_sets, remote, node)
     seats = changed(sets[-1][1].members, add or [], remove or [], weight or [])
     proposal = Proposal(genesis.network_id, epoch + EPOCHS_AHEAD, seats)
     proposal.save(file, fresh=True)
@@ -163,7 +163,7 @@ def submit(
     send(remote, [remote.payer(payer)], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json)
 
 
-async def _sets(remote: Remote, node: str) -> tuple[int, int, list[tuple[int, Validators]], set[bytes]]:
+async def validator_sets(remote: Remote, node: str) -> tuple[int, int, list[tuple[int, Validators]], set[bytes]]:
     """Height, epoch of the next block, [(first epoch, its validators)] from the present one on, keys found guilty."""
     from p2pledger.cluster.remote import table_rows
     from p2pledger.ledger.tables import Table, ValidatorsRow

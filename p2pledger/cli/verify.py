@@ -144,17 +144,34 @@ def known_hash(text: str, directory: Path) -> bytes | None:
 def doctor(
     directory: Annotated[
         Path | None,
-        typer.Option("--directory", "-d", help="Whose disk to measure; the current folder's if not given."),
+        typer.Option("--directory", "-d", help="Whose disk and network to check; the current folder's if not given."),
     ] = None,
     as_json: JsonOption = False,
+    network: Annotated[
+        Path | None, typer.Option("--network", metavar="FILE", help="A manifest that places validators in regions.")
+    ] = None,
 ) -> None:
-    """Check whether this machine is fit to run nodes. Exit code 1 if something would fail."""
+    """Check whether this machine is fit to run nodes. Exit code 1 if something would fail.
+
+    For a cluster, an institution or a manifest it also warns of each region whose loss would stop the network.
+    """
+    import os
+
+    from p2pledger.cli.region_loss import region_check
+    from p2pledger.server.config import GENESIS_FILE
+
     checks = _checks((directory or Path()).absolute())
+    if directory is None and network is None:
+        usual = Path(os.environ.get("P2PLEDGER_DIRECTORY") or DEFAULT_DIRECTORY)
+        directory = Path() if Path(GENESIS_FILE).is_file() else usual
+    if regions := region_check(directory, network):
+        checks.append(regions)
     if as_json:
         emit("p2pledger.doctor/1", {"ok": all(check["ok"] for check in checks), "checks": checks})
     else:
         marks = {True: "ok", False: "FAILED"}
-        print(table(("check", "", "found"), [(item["name"], marks[item["ok"]], item["found"]) for item in checks]))
+        rows = [(one["name"], "WARNING" if one.get("warning") else marks[one["ok"]], one["found"]) for one in checks]
+        print(table(("check", "", "found"), rows))
         for item in checks:
             if item["advice"]:
                 say(f"  {item['name']}: {item['advice']}")

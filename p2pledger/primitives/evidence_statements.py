@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["EvidenceLine", "EvidenceList"]
 
