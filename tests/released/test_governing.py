@@ -1,0 +1,55 @@
+"""A cluster that an earlier version stored gets the newest rules, and is governed by vote from then on."""
+
+import pytest
+import trio
+
+from p2pledger.cluster.consortium import load_genesis
+from p2pledger.cluster.local import Cluster
+from p2pledger.load.chain import wait_agreement
+from p2pledger.primitives.rules import NEWEST_RULES
+from p2pledger.server.rules_file import RulesProposal
+from tests.released.history import RELEASED
+from tests.released.stored import unpacked
+
+QUORUM = ("CCDC", "CSDC", "VENUE-A")
+SHARE = "CNE100000007@CSDC"
+PROPOSAL = """
+title = "More room, and one member less"
+change = [{ do = "set_parameter", name = "block_bytes", value = 8388608 }, { do = "expel_member", member = "broker-8" }]
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("commit", RELEASED)
+async def test_a_stored_cluster_is_governed(commit, shared_data, tmp_path, p2pledger):
+    directory = unpacked(shared_data / "released" / commit, "simplex", tmp_path)
+    genesis, rules, proposal = load_genesis(directory), tmp_path / "rules.json", tmp_path / "proposal.toml"
+    proposal.write_text(PROPOSAL, encoding="utf-8")
+
+    async def run(*words, fails=False):
+        done = await trio.to_thread.run_sync(p2pledger, *words, "--json", "--directory", directory)
+        assert bool(done.code) == fails, done
+        return done.values
+
+    async with Cluster(directory=directory) as cluster:
+        held = (await run("holdings", "broker-1"))["holdings"]
+        assert "not_in_force" in str(await run("proposal", "make", proposal, "--by", "CCDC", fails=True))
+        assert (await run("rulebook"))["rules"]["network"]["rules_version"] == {"value": 1}
+
+        # `rules propose` would name the epoch after the next one: a thousand more empty blocks.
+        RulesProposal(genesis.network_id, NEWEST_RULES, 1).save(rules)
+        for validator in QUORUM:
+            await run("rules", "approve", rules, validator)
+        await wait_agreement(cluster, 600, (await run("rules", "submit", rules))["from_height"])
+
+        await run("proposal", "make", proposal, "--by", "CCDC")
+        for member in QUORUM:
+            await run("proposal", "vote", 1, "yes", "--by", member)
+        await wait_agreement(cluster, 60, (await run("proposal", "show", 1, "--wait"))["height"])
+        for node in cluster.nodes:
+            assert (await run("rulebook", "--node", node))["rules"]["parameters"]["block_bytes"] == {"value": 8_388_608}
+        assert (await run("holdings", "broker-1"))["holdings"] == held
+        await run("tx", "trade", "broker-1", "broker-2", SHARE, 1, "CNY@ICBC", 10)
+        refused = await run("tx", "trade", "broker-1", "broker-8", SHARE, 1, "CNY@ICBC", 10, fails=True)
+        assert refused["reason"] == "expelled"
+    assert (await run("verify"))["ok"]
