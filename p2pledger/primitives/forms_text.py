@@ -176,7 +176,7 @@ def _absent(field: Field) -> Any:
     if getattr(field, "optional", False):
         return b""
     if isinstance(field, Text | ListOf | Blob) and field.least == 0:
-        return {Text: "", ListOf: (), Blob: b""}[type(field)]
+        return "" if isinstance(field, Text) else b"" if isinstance(field, Blob) else ()
     raise InvalidInput(f"field {field.name} is missing", hint=f"It is {expected(field)}", code="missing_field")
 
 
