@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.market.reading.readers import NotEntitled
-from p2pledger.ledger.market.reading.views import ARGUMENTS, VIEWS
+from p2pledger.ledger.market.reading.views import VIEWS
 from p2pledger.ledger.tables import Asset, Party, ValidatorsRow
 from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.codec import Fields, Value
@@ -157,10 +157,6 @@ class Look:
         """The statement of a view. InvalidInput with the code of the view where it gives none."""
         count, respond = VIEWS[name]
         with refusals():
-            if ARGUMENTS[name] and ARGUMENTS[name][0].name == "reader":
-                # These views judge the reader by the state that they read. A key that was replaced since reads nothing.
-                today = self.reading(self.past.index.height)
-                respond(today, Fields(arguments, what=f"view {name}", count=count))
             return respond(self.read, Fields(arguments, what=f"view {name}", count=count))
 
 

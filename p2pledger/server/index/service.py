@@ -152,6 +152,8 @@ class Service:
 
     async def _answer(self, session: int, reader: Identity, query: Query) -> None:
         try:
+            if unwelcome := self.admit(reader):  # Its key may have been replaced since the session began.
+                raise _NoAnswer(*unwelcome)
             kind = _KINDS.get(query.kind)
             if kind is None:
                 known = ", ".join(_KINDS)

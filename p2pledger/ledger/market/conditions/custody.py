@@ -154,14 +154,17 @@ def entitlement(books: Books, asker: bytes, account: bytes, asset: bytes | None 
     return SUPERVISORS if is_supervisor(books, asker) else ""
 
 
-def look_through(books: Books, asker: bytes, account: bytes, asset: bytes) -> tuple[tuple[bytes, int], ...]:
+def look_through(
+    books: Books, asker: bytes, account: bytes, asset: bytes, today: Books | None = None
+) -> tuple[tuple[bytes, int], ...]:
     """Whose units are in an account: (party, amount), the house first; those with nothing are left out.
 
-    ``not_permitted`` for those who are not entitled; a beneficiary gets its own share and nothing else.
+    ``not_permitted`` for those who are not entitled; a beneficiary gets its own share and nothing else. ``today``
+    says who is entitled where ``books`` are those of an earlier height.
     """
     house = holder_of(books, account)
     total = books.holding(asset, account).total
-    if entitlement(books, asker, account, asset):
+    if entitlement(today or books, asker, account, asset):
         own = total - allocated(books, account, asset)
         return (*(((house, own),) if own else ()), *beneficiaries_of(books, account, asset))
     party = holder_of(books, asker)

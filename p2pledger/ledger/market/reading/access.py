@@ -86,15 +86,15 @@ class Reading:
         return accounts
 
     def require_reader(self, account: bytes) -> None:
-        """NoView unless the key of the session belongs to the account as which somebody wants to read.
+        """NoView unless the key of the session belongs today to the account as which somebody wants to read.
 
         One reads as a party, or as an account of nobody; not as an account of a party's that a custodian may have the
         key of: he would see through it what the party has with others.
         """
-        row = self.books.account(account)
+        row = self.scope.books.account(account)
         if row is None or self.reader not in (key for key, _ in row.policy.keys):
             raise NoView("not_entitled", "the key of this session does not act for the account that is named as reader")
-        if holder_of(self.books, account) != account:
+        if holder_of(self.scope.books, account) != account:
             raise NoView("not_entitled", "the account that is named as reader is a party's: one reads as the party")
 
 

@@ -87,7 +87,7 @@ def investor(read: Reading, fields: Fields) -> Investor:
     sums: dict[bytes, tuple[int, int, int]] = {}
 
     def add(asset: bytes, account: bytes, free: int, encumbered: int, held: int) -> None:
-        entitled = "himself" if is_himself else entitlement(read.books, reader, account, asset)
+        entitled = "himself" if is_himself else entitlement(read.scope.books, reader, account, asset)
         if entitled:
             seen_as[entitled] = None
             before = sums.get(asset, (0, 0, 0))
@@ -119,10 +119,10 @@ def look_through_account(read: Reading, fields: Fields) -> Beneficiaries:
     read.require_account(account)
     read.require_reader(reader)
     try:
-        shares = look_through(read.books, reader, account, asset)
+        shares = look_through(read.books, reader, account, asset, read.scope.books)
     except Refused as refusal:
         raise NoView("not_entitled", refusal.rule or str(refusal)) from None
-    seen_as = entitlement(read.books, reader, account, asset)
+    seen_as = entitlement(read.scope.books, reader, account, asset)
     total = read.books.holding(asset, account).total if seen_as else sum(amount for _, amount in shares)
     return Beneficiaries(
         account,

@@ -110,6 +110,11 @@ class Reader:
         """Why it may read everything; empty where it may not."""
 
     @property
+    def books(self) -> Books:
+        """The state by which it judges: the newest one, also where an earlier one is read."""
+        return self._books
+
+    @property
     def reads_all(self) -> bool:
         return bool(self.all_because)
 
