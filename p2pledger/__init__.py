@@ -17,7 +17,9 @@ if TYPE_CHECKING:
     from p2pledger.api.ledger import Ledger
     from p2pledger.api.posted import PostedDraft
     from p2pledger.cluster.connecting import connect
+    from p2pledger.cluster.keyfiles import KeyFile
     from p2pledger.cluster.local import Cluster
+    from p2pledger.primitives.errors import SignerFailed
     from p2pledger.primitives.genesis import Genesis
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.names import asset_id
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
         Transfer,
         delivery_versus_payment,
     )
+    from p2pledger.signers.external import ExternalSigner
 
 __version__ = "0.1.0"
 
@@ -45,8 +48,10 @@ __all__ = [
     "Define",
     "Draft",
     "Event",
+    "ExternalSigner",
     "Genesis",
     "Issue",
+    "KeyFile",
     "Keypair",
     "Ledger",
     "Lock",
@@ -60,6 +65,7 @@ __all__ = [
     "Release",
     "SetPolicy",
     "SignedTransaction",
+    "SignerFailed",
     "Transaction",
     "Transfer",
     "__version__",
@@ -77,6 +83,9 @@ _HOMES = {
     "Cluster": "p2pledger.cluster.local",
     "Define": _TRANSACTIONS,
     "Draft": "p2pledger.api.drafts",
+    "KeyFile": "p2pledger.cluster.keyfiles",
+    "SignerFailed": "p2pledger.primitives.errors",
+    "ExternalSigner": "p2pledger.signers.external",
     "PostedDraft": "p2pledger.api.posted",
     "Event": "p2pledger.api.events",
     "Genesis": "p2pledger.primitives.genesis",

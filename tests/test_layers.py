@@ -16,6 +16,7 @@ under TYPE_CHECKING count as well: a floor that needs a name from above for its 
     light                  (a client that checks what it is told)
     api                    (of the network only its sockets, transport/, and the certificates they need)
                            (and of storage how a small file is kept whole, files.py)
+    signers                (encrypted keys and external signers)
     storage                (knows values, neither node nor network)
     network
     node
@@ -78,6 +79,9 @@ MAP["light"] = frozenset({"core", "primitives", "ledger", "api", "storage.files"
 MAP["server"] |= {"light"}
 MAP["cluster"] |= {"light"}
 MAP["reports"] = frozenset({"core", "primitives", "contracts", "ledger", "network.contents", "storage", "server"})
+MAP["signers"] = frozenset({"primitives"})
+MAP["server"] |= {"signers"}
+MAP["cluster"] |= {"signers"}
 MAP["iso20022"] = frozenset({"primitives", "ledger", "storage", "api", "cluster"})
 MAP["web"] |= {"reports", "iso20022"}
 # On top of everything; the command line also starts measurements, demonstrations and simulations.

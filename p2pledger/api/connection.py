@@ -153,6 +153,7 @@ class Connection:
         """
         if len(name.encode()) > _MOST_NAME_BYTES:  # it is told by the account of who is called so
             name = account_named(name).hex()
+        keypair.unlock()  # A handshake has no time for a prompt.
         local, first = LocalEnd(genesis.hash, keypair, CLIENT, name), Place(host, port, node_key)
         client = cls(await _session_at(first, genesis, local), genesis)
 
@@ -210,6 +211,7 @@ class Connection:
     async def move(self, places: Callable[[], Sequence[Place]], keypair: Keypair) -> None:
         """Ends the session, and goes on at one of these nodes with this key. Waits as ``reconnect`` does."""
         assert self._local is not None
+        keypair.unlock()
         self.places, self._local = places, replace(self._local, keypair=keypair)
         self.hang_up()
         await self.reconnect()

@@ -160,6 +160,9 @@ class Deliveries(Submissions):
         """
         self.check_loop()
         signing = signers(keypairs)
+        for keypair in signing:
+            if not keypair.is_external:  # The time at a prompt does not count against the timeout.
+                keypair.unlock()
         ends_s = trio.current_time() + timeout_s
         kept: Kept | None = None
         with trio.move_on_at(ends_s):
@@ -169,7 +172,8 @@ class Deliveries(Submissions):
                 except ConnectionLost:
                     await self.reconnect()
         if kept is None:
-            why = self.why_late or "the node does not answer"
+            who = "the signer or the node" if any(keypair.is_external for keypair in signing) else "the node"
+            why = self.why_late or f"{who} does not answer"
             raise TimedOut(f"nothing was signed or sent within {timeout_s:g} s", why=why, hint="Try again")
         if kept.outcome is not None:
             return kept.outcome
@@ -209,7 +213,11 @@ class Deliveries(Submissions):
         if not keypairs:
             raise InvalidInput("nobody signs it", hint="Give the keys of whoever has to", code="no_key")
         transaction = await self.draft(operations, payer)
-        return Kept(transaction.id, transaction.sign(keypairs), once, digest)
+        if any(keypair.is_external for keypair in keypairs):  # Other tasks go on meanwhile.
+            signed = await trio.to_thread.run_sync(transaction.sign, keypairs, abandon_on_cancel=True)
+        else:
+            signed = transaction.sign(keypairs)
+        return Kept(transaction.id, signed, once, digest)
 
     def has_signed(self, once: str) -> bool:
         """Whether something was signed under this name, and may have settled: to ask for it again signs nothing."""

@@ -103,7 +103,8 @@ class Draft:
 
     def sign(self, *keypairs: Keypair) -> Draft:
         """Adds signatures. InvalidInput ``stranger`` for a key that nobody asks for."""
-        self._add({keypair.public_key: keypair.sign(self.transaction.message) for keypair in keypairs})
+        message, body = self.transaction.message, self.transaction.encode()
+        self._add({keypair.public_key: keypair.sign_transaction(message, body) for keypair in keypairs})
         return self
 
     def merge(self, other: Draft) -> Draft:

@@ -161,6 +161,8 @@ class Ledger:
         signing = [keypair for keypair in self._keypairs if keypair.public_key in wanted]
         if not signing:
             raise InvalidInput("the draft asks for none of the keys that are here", code="no_key")
+        if any(keypair.is_external for keypair in signing):
+            return await trio.to_thread.run_sync(draft.sign, *signing)
         return draft.sign(*signing)
 
     @checked

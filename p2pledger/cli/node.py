@@ -46,6 +46,7 @@ def init(
     ] = "",
     index: Annotated[bool, typer.Option("--index", help="Keep an index, for the past, reports and explorer.")] = False,
     member_key: MemberKeyOption = None,
+    encrypt: Annotated[bool, typer.Option("--encrypt", help="Protect the new keys by passphrases.")] = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
@@ -59,7 +60,9 @@ def init(
     from p2pledger.cluster.institution import Institution
 
     card = Card(name, kind, tuple(roles or ()), address=address, region=region, registers=tuple(registers or ()))
-    made = Institution.make(directory, card, listen=listen, member_key=member_key, metrics=metrics, index=index)
+    made = Institution.make(
+        directory, card, listen=listen, member_key=member_key, encrypt=encrypt, metrics=metrics, index=index
+    )
     _show("init", made, as_json, card=str(directory / CARD_FILE))
     say("next: to found a network, send the card to whoever drafts the genesis; to join one, 'p2pledger node join'")
 

@@ -30,6 +30,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.validators import Validator
 from p2pledger.server.config import (
     GENESIS_FILE,
+    KEY_FILE,
     NEVER_VOTED_FILE,
     ServerConfig,
     load_config,
@@ -39,6 +40,7 @@ from p2pledger.server.config import (
 )
 from p2pledger.server.contacts import Contact, Contacts, host_and_port
 from p2pledger.server.original import mark_original
+from p2pledger.signers.passphrases import for_new_key
 from p2pledger.storage.files import sync_directory, write_durably
 from p2pledger.storage.lock import DirectoryLock
 
@@ -55,11 +57,19 @@ class Institution:
 
     @classmethod
     def make(
-        cls, directory: Path, card: Card, *, listen: str = "", member_key: Path | None = None, **settings: Any
+        cls,
+        directory: Path,
+        card: Card,
+        *,
+        listen: str = "",
+        member_key: Path | None = None,
+        encrypt: bool = False,
+        **settings: Any,
     ) -> Institution:
         """Makes the keys that ``card`` lacks, and the directory, which must be new or empty.
 
         ``member_key``: a key file to use instead of a new key. ``settings`` are those of ``ServerConfig``.
+        ``encrypt``: the new keys are written under passphrases, from the environment or the terminal.
         """
         node = Keypair.from_seed(os.urandom(32))
         member = KeyFile.load(member_key) if member_key else KeyFile(card.name, Keypair.from_seed(os.urandom(32)))
@@ -79,11 +89,14 @@ class Institution:
             if member_key:
                 made.take_member_key(member_key)
             elif card.is_member:
-                member.save(made.member_key_file)
+                member.save(made.member_key_file, for_new_key(made.member_key_file) if encrypt else None)
             if card.has_node:
                 folder.mkdir(mode=0o700, parents=True)
                 sync_directory(folder.parent)
-                write_keypair(folder, node)
+                if encrypt:
+                    KeyFile(card.name, node).save(folder / KEY_FILE, for_new_key(folder / KEY_FILE))
+                else:
+                    write_keypair(folder, node)
                 write_durably(folder / NEVER_VOTED_FILE, b"")
                 mark_original(folder)
                 write_config(config)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
@@ -11,6 +12,11 @@ from typing import Final
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.saved_text import json_of, text_value
+from p2pledger.server.config import KEY_FILE, load_keypair
+from p2pledger.server.original import is_marked_original, mark_original
+from p2pledger.signers.encrypted import EncryptedKey
+from p2pledger.signers.external import ExternalSigner
+from p2pledger.signers.files import PROTECTED_SCHEMA, protected_fields, protected_key
 from p2pledger.storage.files import write_durably
 
 __all__ = ["KeyFile", "development_keypair"]
@@ -20,25 +26,38 @@ _KEY_SCHEMA: Final = "p2pledger.key/1"
 
 @dataclass(frozen=True, slots=True)
 class KeyFile:
-    """A secret key on disk: JSON, readable by its owner only."""
+    """A key on disk, readable by its owner only: plain, encrypted, or the command of an external signer."""
 
     name: str
     keypair: Keypair = field(repr=False)
 
-    def save(self, path: Path) -> None:
-        """InvalidInput if the file exists: a key is never overwritten."""
-        text = json.dumps(
-            {
-                "schema": _KEY_SCHEMA,
-                "name": self.name,
-                "public_key": self.keypair.public_key.hex(),
-                "secret_seed": self.keypair.seed.hex(),
-            },
-            indent=2,
-        )
+    def save(self, path: str | Path, passphrase: str | None = None) -> None:
+        """Encrypted, if there is a passphrase. InvalidInput if the file exists: a key is never overwritten."""
+        self._write(Path(path), passphrase, fresh=True)
+
+    @classmethod
+    def set_passphrase(cls, path: Path, ask: Callable[[], str | None]) -> KeyFile:
+        """Rewrites a file, whole or not at all. ``ask`` gives the new passphrase, or None to decrypt the key."""
+        there = cls.load(path)
+        was_original = path.name == KEY_FILE and is_marked_original(path.parent)
+        cls(there.name, Keypair.from_seed(there.keypair.seed))._write(path, ask(), fresh=False)
+        if was_original:  # The new file must not make the node take its directory for a copy.
+            mark_original(path.parent)
+        return cls.load(path)
+
+    def _write(self, path: Path, passphrase: str | None, *, fresh: bool) -> None:
+        if passphrase is not None or isinstance(self.keypair, EncryptedKey | ExternalSigner):
+            values = protected_fields(self.name, self.keypair, passphrase)
+        else:
+            public_key, seed = self.keypair.public_key.hex(), self.keypair.seed.hex()
+            values = {"schema": _KEY_SCHEMA, "name": self.name, "public_key": public_key, "secret_seed": seed}
+            if path.name == KEY_FILE and not fresh:
+                values = {"public_key": public_key, "seed": seed}
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
-            write_durably(path, f"{text}\n".encode(), mode=0o600, fresh=True)
+            # To replace a link would leave the old key where the link leads.
+            target = path if fresh else path.resolve()
+            write_durably(target, f"{json.dumps(values, indent=2)}\n".encode(), mode=0o600, fresh=fresh)
         except FileExistsError:
             raise InvalidInput(
                 f"the key file {path} exists", hint="Keys are never overwritten: choose another name", code="key_exists"
@@ -49,11 +68,19 @@ class KeyFile:
             ) from None
 
     @classmethod
-    def load(cls, path: Path) -> KeyFile:
-        """BadConfiguration unless the file is there and is a key file."""
+    def load(cls, path: str | Path, passphrase: str | None = None) -> KeyFile:
+        """BadConfiguration unless the file is there and is a key file, a member's or a node's.
+
+        An encrypted key is opened at its first use: by ``passphrase``, else by the environment, else by a prompt.
+        """
+        path = Path(path)
         try:
             values = json_of(path.read_bytes(), str(path), "key file", error=BadConfiguration, code="bad_key_file")
+            if path.name == KEY_FILE and "schema" not in values:
+                return cls(path.absolute().parent.name or path.stem, load_keypair(path.parent))
             schema = values["schema"]
+            if schema == PROTECTED_SCHEMA:
+                return cls(text_value(values["name"], "name").strip(), protected_key(values, path, passphrase))
             if schema != _KEY_SCHEMA:
                 raise BadConfiguration(f"the key file has the schema {schema!r}", where=str(path), code="bad_key_file")
             keypair = Keypair.from_seed(bytes.fromhex(values["secret_seed"]))

@@ -4,6 +4,7 @@
     |-- InvalidInput      you asked for something wrong: a command, a file, a call
     |   `-- BadConfiguration
     |-- PeerFault         a peer (or a client) sent something wrong; it is refused and, if it is a peer, let go
+    |-- SignerFailed      an external signer hung, ended, refused or signed wrongly
     `-- NodeStopped       this node cannot keep its promises any more (a broken disk, a foreign state root)
 
 Each error carries a stable ``code`` and says what happened, where, why, and what to do next. A broken invariant of
@@ -61,6 +62,12 @@ class PeerFault(P2PLedgerError):
     """Bytes from outside break a rule. The code says which."""
 
     code = "peer_fault"
+
+
+class SignerFailed(P2PLedgerError):
+    """An external signer gave no valid signature. The code says why (docs/keys.md)."""
+
+    code = "signer_failed"
 
 
 class NodeStopped(P2PLedgerError):

@@ -19,6 +19,7 @@ __all__ = [
     "HELLO_TAG",
     "KERNEL_TAG",
     "KEY_ACCOUNT_TAG",
+    "KEY_CHECK_TAG",
     "LEGS_TAG",
     "LOOKALIKE_TAG",
     "MATCHING_TAG",
@@ -72,6 +73,7 @@ RULES_TAG: Final = b"p2pl.ru1"
 PROPOSAL_TAG: Final = b"p2pl.pr1"
 DRAFT_TAG: Final = b"p2pl.dr1"
 POSTED_DRAFT_TAG: Final = b"p2pl.pd1"
+KEY_CHECK_TAG: Final = b"p2pl.kc1"
 CONTRACT_TAG: Final = b"p2pl.ct1"
 WEB_TOKEN_TAG: Final = b"p2pl.wt1"
 

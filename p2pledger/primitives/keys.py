@@ -38,6 +38,18 @@ class Keypair:
         """The 64-byte Ed25519 signature (RFC 8032) of ``message``."""
         return crypto_sign(message, self._secret)[:64]
 
+    def sign_transaction(self, message: bytes, body: bytes) -> bytes:
+        """The same for a transaction's message, which is a hash. An external signer is shown the ``body`` too."""
+        return self.sign(message)
+
+    def unlock(self) -> None:
+        """Asks for the passphrase or starts the signer, if this key has one, so that signing need not."""
+
+    @property
+    def is_external(self) -> bool:
+        """Whether another program signs, which may take long."""
+        return False
+
 
 def verify(public_key: bytes, signature: bytes, message: bytes) -> bool:
     """Whether one signature is valid under ZIP 215."""

@@ -295,7 +295,7 @@ class Transaction:
         """The canonical signed transaction, ready to be submitted."""
         body = self.encode()
         message = TRANSACTION_SIGN_TAG + tagged_hash(TRANSACTION_TAG, body)
-        return _with_signatures(body, {keypair.public_key: keypair.sign(message) for keypair in keypairs})
+        return _with_signatures(body, {one.public_key: one.sign_transaction(message, body) for one in keypairs})
 
     @property
     def message(self) -> bytes:

@@ -29,6 +29,7 @@ from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.saved_text import json_of, text_of, whole_number
 from p2pledger.server.contacts import host_and_port
+from p2pledger.signers.files import PROTECTED_SCHEMA, protected_key
 from p2pledger.storage.files import write_durably
 
 __all__ = [
@@ -355,6 +356,8 @@ def load_keypair(directory: Path) -> Keypair:
         raise BadConfiguration(
             "the node key can be read by others", where=str(path), hint=f"Close it with: chmod 600 {path}"
         )
+    if values.get("schema") == PROTECTED_SCHEMA:
+        return protected_key(values, path)
     seed = _from_hex(str(values.get("seed", "")))
     if len(seed) != 32:
         raise BadConfiguration("the node key has no seed of 32 bytes in hexadecimal", where=str(path))

@@ -14,7 +14,7 @@ from p2pledger.server.config import KEY_FILE
 from p2pledger.storage.files import write_durably
 from p2pledger.storage.tables import VOTES_FILE
 
-__all__ = ["ORIGINAL_FILE", "mark_original", "require_original"]
+__all__ = ["ORIGINAL_FILE", "is_marked_original", "mark_original", "require_original"]
 
 ORIGINAL_FILE: Final = "original"
 
@@ -28,6 +28,12 @@ def _fingerprint(directory: Path) -> bytes:
 def mark_original(directory: Path) -> None:
     """Declare that the vote log in this directory is the newest one of its key."""
     write_durably(directory / ORIGINAL_FILE, _fingerprint(directory))
+
+
+def is_marked_original(directory: Path) -> bool:
+    """Whether there is a mark, and these are its files."""
+    path = directory / ORIGINAL_FILE
+    return path.exists() and _fingerprint(directory).startswith(path.read_bytes())
 
 
 def require_original(directory: Path) -> None:

@@ -278,6 +278,10 @@ async def _opened(
 ) -> AsyncIterator[_Node]:
     """The node of a directory, with everything that was final when it last ended."""
     genesis, keypair = load_genesis(config.directory), load_keypair(config.directory)
+    if keypair.is_external and genesis.engine == "dpos":
+        why = "a delegate derives its secrets from the seed of its key"
+        raise BadConfiguration("under dpos a node cannot use an external signer", why=why, hint="Encrypt the key")
+    keypair.unlock()
     contacts = Contacts.load(config.directory) or Contacts()
     shaper = Shaper(load_network(config), genesis, config.name, contacts.by_key.values())
     who = (("name", config.name), ("key", keypair.public_key.hex()), ("network", genesis.network_id.hex()))

@@ -34,6 +34,7 @@ class Desk:
         self._directory = directory
         self._config, self.genesis = load_config(directory), load_genesis(directory)
         self._keypair = load_keypair(directory)
+        self._keypair.unlock()
         self._client: Client | None = None
         self._ledger: Ledger | None = None
         self._found = trio.Event()

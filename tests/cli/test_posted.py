@@ -45,9 +45,10 @@ def test_two_programs_trade_and_reports_show_it(cluster: sync.Cluster, p2pledger
             assert buyer.sign_posted(seen.id, by="broker-2").status == "executed"
         assert seller.post(draft, by="broker-1").id == posted.id, "it is not posted twice"
         assert buyer.holdings("broker-2")[BOND] == before + 50
+    cluster.ledger().holdings("broker-2", at=cluster.ledger().posted(posted.id).line.ended_height)  # Awaits the index.
     assert "100.25" in p2pledger("report", "feed", "-d", cluster.directory).data
-    trail = p2pledger("audit", "trail", "broker-1", "-d", cluster.directory).data
-    assert f"broker-1 (broker): by its signature on draft {posted.id.hex()}" in trail
+    trail = p2pledger("audit", "trail", "broker-1", "-d", cluster.directory)
+    assert f"broker-1 (broker): by its signature on draft {posted.id.hex()}" in trail.data, trail.talk
 
 
 def test_the_last_two_sign_at_the_same_time(cluster: sync.Cluster) -> None:
@@ -112,3 +113,17 @@ def test_commands(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> 
         assert p2pledger("draft", *step, *place).code == 0
     listed = p2pledger("draft", "list", "broker-6", "--all", *place, "--json").values["drafts"]
     assert [each["status"] for each in listed] == ["declined", "executed"]
+
+
+def test_an_investor_without_a_session_signs_its_registration(
+    cluster: sync.Cluster, p2pledger: Command, tmp_path: Path
+) -> None:
+    place, key, file = ("-d", cluster.directory), tmp_path / "erin.json", tmp_path / "erin.draft"
+    policy = "1 of " + p2pledger("keys", "new", key, "--json").values["public_key"]
+    erin = p2pledger("market", "open", "--opener", "CSDC", "--policy", policy, *place, "--json").values["object"]
+    ledger = cluster.ledger()
+    entry = ledger.draft("register_party", sponsor="CSDC", party=erin, name="Erin", country="CN", roles="investor")
+    p2pledger("draft", "sign", ledger.post(entry, by="CSDC").id.hex(), erin, "--draft", file, *place)
+    assert "Erin" in p2pledger("draft", "sign", file, "--key", key, "-d", tmp_path).data
+    p2pledger("draft", "send", file, *place)
+    assert ledger.names(fresh=True).accounts["Erin"].hex() == erin

@@ -47,6 +47,7 @@ async def _run(directory: Path) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_end_with_node)
         config, genesis, keypair = load_config(directory), load_genesis(directory), load_keypair(directory)
+        keypair.unlock()
         finals = Finals(directory, genesis.network_id, keypair.public_key)
         index = Index(directory / INDEX_FOLDER, genesis.network_id)
         follower = await trio.to_thread.run_sync(Follower, config, genesis, finals, index)

@@ -11,6 +11,9 @@ from typing import Any, Final
 
 import trio
 
+from p2pledger.server.config import KEY_FILE
+from p2pledger.signers.encrypted import environment_for
+
 __all__ = ["keep_index"]
 
 _FIRST_PAUSE_S: Final = 0.5
@@ -44,7 +47,9 @@ async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: 
     """One process, from its start to its end; why it has ended."""
     command = [sys.executable, "-m", "p2pledger.server.index", str(directory)]
     try:
-        process = await trio.lowlevel.open_process(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        process = await trio.lowlevel.open_process(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment_for(directory / KEY_FILE)
+        )
     except OSError as error:
         return f"it cannot be started: {error.strerror or error}"
     assert process.stdout is not None

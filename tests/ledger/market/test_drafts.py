@@ -8,8 +8,10 @@ from p2pledger.ledger.market.conditions.parties import party_named
 from p2pledger.ledger.market.dealings.drafts import KEPT_MS, MOST_OPEN
 from p2pledger.ledger.market.reading.views import NoView, view
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.changes import SetParameter
 from p2pledger.primitives.key_statements import DraftLine, DraftList
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encoded
+from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.policies import Policy
@@ -17,6 +19,7 @@ from p2pledger.primitives.statements import Tasks, unpack
 from p2pledger.primitives.transactions import Operation, SetPolicy, Transaction, Transfer
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close
+from tests.ledger.market.governance import council
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, ROLES, World, account, founded
 from tests.ledger.market.trading import affirm, dvp, instruct
 from tests.ledger.small_market import key
@@ -86,6 +89,17 @@ def test_an_instruction_with_its_affirmation(world: World) -> None:
     world.do([ExecuteDraft(posted(world, *both), BOB), *both], "bob")
     world.wait_until(world.now_ms + DAY_MS)
     assert world.free("bob", BOND) == 1_005
+
+
+def test_two_votes_count_together_or_not_at_all() -> None:
+    world = council.council(("csdc", "ccdc"))
+    made = council.propose(world, SetParameter("due_per_block", 2_048))
+    votes = [CastVote(account(name), made.id, council.YES) for name in ("csdc", "ccdc")]
+    draft = posted(world, *votes, by="csdc")
+    assert [voter.ranking for voter in council.told(world, made).voters] == [None, None]
+    world.do([ExecuteDraft(draft, account("ccdc")), *votes], "ccdc")
+    world.block()
+    assert council.status(world, made) == "enacted"
 
 
 def test_a_signature_serves_for_exactly_the_operations_of_its_draft(world: World) -> None:

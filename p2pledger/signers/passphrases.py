@@ -1,0 +1,67 @@
+"""Where a passphrase comes from: a file, the environment, or the terminal. Never the command line, which others see."""
+
+from __future__ import annotations
+
+import os
+import sys
+from getpass import getpass
+from pathlib import Path
+from typing import Final
+
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.saved_text import text_of
+
+__all__ = ["FILE_VARIABLE", "VARIABLE", "configured", "for_new_key", "from_file", "typed", "typed_twice"]
+
+VARIABLE: Final = "P2PLEDGER_PASSPHRASE"
+FILE_VARIABLE: Final = "P2PLEDGER_PASSPHRASE_FILE"
+_MOST_BYTES: Final = 4_096
+
+
+def configured(key_file: Path) -> str | None:
+    """The passphrase that the environment gives. A folder in the place of the file has one for each key file."""
+    if named := os.environ.get(FILE_VARIABLE):
+        path = Path(named)
+        return from_file(path / key_file.name if path.is_dir() else path)
+    return os.environ.get(VARIABLE) or None
+
+
+def from_file(path: Path) -> str:
+    """Its only line, without the line end. BadConfiguration ``no_passphrase``."""
+    try:
+        with path.open("rb") as file:
+            data = file.read(_MOST_BYTES + 1)
+        line = text_of(data, str(path)).rstrip("\r\n")
+        if line and "\n" not in line and len(data) <= _MOST_BYTES:
+            return line
+        why = f"it has to be one line of 1 to {_MOST_BYTES:,} bytes"
+    except OSError as error:
+        why = error.strerror or str(error)
+    except InvalidInput:  # Its own words may quote the secret.
+        why = "it is no text in UTF-8 or UTF-16"
+    raise BadConfiguration("the passphrase file cannot be used", where=str(path), why=why, code="no_passphrase")
+
+
+def typed(key_file: Path, prompt: str = "Passphrase") -> str:
+    """What the user types, unseen. BadConfiguration ``no_passphrase`` without a terminal: a service must not wait."""
+    why = "there is no terminal to ask at"
+    if sys.stdin is not None and sys.stdin.isatty():
+        try:
+            return getpass(f"{prompt} for {key_file}: ")
+        except (EOFError, UnicodeDecodeError):
+            why = "no text was typed"
+    hint = f"Set {FILE_VARIABLE} or {VARIABLE}"
+    raise BadConfiguration("the key needs a passphrase", where=str(key_file), why=why, hint=hint, code="no_passphrase")
+
+
+def typed_twice(key_file: Path) -> str:
+    """A new passphrase. A typing error in it would lose the key."""
+    passphrase = typed(key_file, "New passphrase")
+    if passphrase != typed(key_file, "Repeat the passphrase"):
+        raise InvalidInput("the two passphrases differ", hint="Nothing was changed: try again", code="bad_passphrase")
+    return passphrase
+
+
+def for_new_key(key_file: Path) -> str:
+    """The passphrase of a key that has none yet."""
+    return configured(key_file) or typed_twice(key_file)
