@@ -87,7 +87,11 @@ def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
 def _kinds() -> dict[tuple[Table, int | None], Any]:
     """(table, first byte of the key where kinds of rows share it) -> the class of such rows."""
     found: dict[tuple[Table, int | None], Any] = {(Table.ACCOUNTS, None): Account, (Table.ASSETS, None): Asset}
-    for kind in (*TableRow.__subclasses__(), *PartRow.__subclasses__()):
+    kinds = TableRow.__subclasses__()
+    for kind in kinds:
+        kinds += kind.__subclasses__()
+        if issubclass(kind, PartRow) and not hasattr(kind, "kind"):  # A base of several kinds.
+            continue
         # A dataclass with slots leaves its first version behind, which its module does not know.
         is_current = getattr(sys.modules.get(kind.__module__), kind.__name__, None) is kind
         if is_current and kind.__module__.startswith("p2pledger.") and hasattr(kind, "table"):
