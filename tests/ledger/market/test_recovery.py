@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.market.reading.views import NoView, view
+from p2pledger.primitives.changes import SeatValidator
 from p2pledger.primitives.key_statements import Recovery
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
@@ -13,6 +14,7 @@ from p2pledger.primitives.policies import SUSPENDED, Policy
 from p2pledger.primitives.statements import Tasks, unpack
 from p2pledger.primitives.transactions import SetPolicy, Transfer
 from tests.ledger.market.closing import close
+from tests.ledger.market.governance.council import council, enact
 from tests.ledger.market.market_world import BOND, HOUR_MS, World, account, founded
 from tests.ledger.small_market import key
 
@@ -162,6 +164,15 @@ def test_an_order_lapses_with_the_keys_or_the_role_of_a_regulator(world: World, 
         roles=(RoleNumber.INVESTOR,),
     )
     world.do(demotion if loses == "role" else SetPolicy(ORDER.approver, replace(NEW, version=2)), "court", "operator")
+    wait(world, 72)
+    assert (working(world), told(world).latest[0].status) == (["alice"], "lapsed")
+
+
+def test_no_order_takes_the_vote_of_a_validator() -> None:
+    world = council()
+    assert "unseat" in world.refuse("bad_recovery", replace(ORDER, account=account("csdc")), "regulator", "court")
+    world.do(ORDER, "regulator", "court")
+    enact(world, SeatValidator(name="alice", key=key("node alice").public_key, weight=1))
     wait(world, 72)
     assert (working(world), told(world).latest[0].status) == (["alice"], "lapsed")
 

@@ -9,6 +9,7 @@ nobody decides alone, and every step waits long enough for the others to see it:
   once, so dishonest guardians cannot keep their place by starting again.
 * Two regulators overrule both. Their order replaces a recovery by guardians, and removes the guardians when it
   completes, since a thief may have named them. It lapses if either regulator has lost its role or changed its keys.
+* No order reaches an account that votes in governance: two regulators could take over the network otherwise.
 
 A suspended account has a policy that nobody can satisfy. The core and the rules about readers obey it like any other.
 """
@@ -24,8 +25,10 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.membership import RecoveredRow
 from p2pledger.ledger.market.conditions.parties import has_role, holder_of, party_named
+from p2pledger.ledger.market.governance.seats import voter_of
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
+from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import Operation
@@ -179,9 +182,9 @@ class OrderRecoveryRule:
 
     who may     two regulators who are different parties, neither of them the account's
     signed by   authority, then approver
-    needs       the account
+    needs       an account that casts no validator's vote, in this epoch or in one whose seats are set
     changes     a pending recovery, in the place of an earlier one; suspended keys stay suspended
-    refuses     not_permitted, unknown_account, second_approver
+    refuses     not_permitted, unknown_account, second_approver, bad_recovery
     """
 
     def must_sign(self, books: Books, operation: OrderRecovery) -> Iterator[bytes]:
@@ -194,6 +197,8 @@ class OrderRecoveryRule:
         by = operation.authority, operation.approver
         if not _two_regulators(books, by, operation.account):
             raise Refused(Reason.SECOND_APPROVER, "two regulators, neither of them the account's party")
+        if _is_voter(books, place, operation.account):
+            raise Refused(Reason.BAD_RECOVERY, "the account has a validator's vote: unseat it by vote first")
         _start(books, place, operation, by, operation.lock_hours, document=operation.document)
 
 
@@ -230,7 +235,8 @@ def complete_recovery(books: Books, place: BlockContext, account: bytes) -> int:
     if row is None:
         raise Refused(Reason.NO_RECOVERY)
     if row.document:
-        if not _two_regulators(books, row.by, account) or _versions(books, row.by) != row.versions:
+        stands = _two_regulators(books, row.by, account) and _versions(books, row.by) == row.versions
+        if not stands or _is_voter(books, place, account):
             _stop(books, place, account, replace(row, status=RecoveryStatus.LAPSED))
             return 1
         books.put(GuardiansRow, GuardiansRow.key(account), None)
@@ -297,6 +303,12 @@ def _set_policy(books: Books, account: bytes, policy: Policy) -> None:
 
 def _versions(books: Books, accounts: Sequence[bytes]) -> tuple[int, ...]:
     return tuple([require_account(books, one).policy.version for one in accounts])
+
+
+def _is_voter(books: Books, place: BlockContext, account: bytes) -> bool:
+    first = place.spec.epoch_of(place.height)
+    seats = {seat for ahead in range(EPOCHS_AHEAD + 1) for seat in books.validators_in_force(first + ahead).members}
+    return any(voter_of(books, seat) == account for seat in seats)
 
 
 def _two_regulators(books: Books, by: Sequence[bytes], account: bytes) -> bool:
