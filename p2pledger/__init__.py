@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from p2pledger.cluster.connecting import connect
     from p2pledger.cluster.keyfiles import KeyFile
     from p2pledger.cluster.local import Cluster
+    from p2pledger.light.client import LightClient
     from p2pledger.primitives.errors import SignerFailed
     from p2pledger.primitives.genesis import Genesis
     from p2pledger.primitives.keys import Keypair
@@ -54,6 +55,7 @@ __all__ = [
     "KeyFile",
     "Keypair",
     "Ledger",
+    "LightClient",
     "Lock",
     "Moved",
     "Open",
@@ -92,6 +94,7 @@ _HOMES = {
     "Issue": _TRANSACTIONS,
     "Keypair": "p2pledger.primitives.keys",
     "Ledger": "p2pledger.api.ledger",
+    "LightClient": "p2pledger.light.client",
     "Lock": _TRANSACTIONS,
     "Moved": "p2pledger.api.events",
     "Open": _TRANSACTIONS,

@@ -4,12 +4,15 @@ Trades are settled by a cluster of real processes with its data in a folder; the
 one of them are weighed, and the nodes are started again from what is on the disk: they check it, replay what is newer
 than the newest snapshot, and must come to the same root. Bytes are those of the files as the system counts their
 blocks, so what a database keeps in reserve is in them.
+
+That node is an archive. Under simplex it then writes snapshots, is pruned as far as it can be, is weighed again, and
+has to come back once more. A light client checks its newest header from the genesis on.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from statistics import median
 from typing import Any, Final
@@ -24,10 +27,14 @@ from p2pledger.bench.workloads import BROKERS, workload
 from p2pledger.cluster.consortium import BANK, node_directory
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.temporary import TemporaryFolder
+from p2pledger.light.client import LightClient
 from p2pledger.load.chain import RESTING, wait_agreement
 from p2pledger.load.orders import OrderDesk
 from p2pledger.load.readings import open_world, supply_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.server.config import load_config, write_config
+from p2pledger.server.disk_usage import bytes_on_disk
+from p2pledger.server.pruning import prune_directory
 
 __all__ = ["Settings", "StoragePlan", "measure_storage", "rows_of", "run_storage"]
 
@@ -131,14 +138,46 @@ async def run_storage(plan: StoragePlan, progress: Progress) -> dict[str, Any]:
                 faults += findings
             if await _agree(cluster) != before:
                 faults.append("after the restart the nodes stand elsewhere")
+        lighter = await _lighter(plan, cluster, faults, progress) if plan.engine == "simplex" else {}
     added = {name: settled[name] - opened.get(name, 0) for name in settled}
     total = sum(added.values())
     return {
         "plan": asdict(plan),
         "bytes_per_trade": total / plan.trades,
         **{f"bytes_per_trade in {name}": size / plan.trades for name, size in sorted(added.items()) if size},
+        **lighter,
         "restart_s": ready_s,
         "faults": faults,
+    }
+
+
+async def _lighter(plan: StoragePlan, stopped: Cluster, faults: list[str], progress: Progress) -> dict[str, float]:
+    """The figures of a pruned node and of a light client. What is wrong is added to ``faults``."""
+    progress.say("pruning")
+    directory, name = stopped.directory, stopped.nodes[0]
+    folder, state = node_directory(directory, name), directory.with_name("light.state")
+    write_config(replace(load_config(folder), snapshot_every=1))
+    async with _cluster(plan, directory) as cluster:
+        await _settle(cluster, replace(plan, trades=1), progress)  # Its block certifies the snapshot below it.
+        before = await _agree(cluster)
+    began_s = trio.current_time()
+    if not await trio.to_thread.run_sync(prune_directory, folder, 1):
+        faults.append("nothing was pruned")
+    prune_s = trio.current_time() - began_s
+    left = bytes_on_disk(folder)  # All of it counts: what opened the market has gone into the snapshots.
+    async with _cluster(plan, directory) as cluster:
+        if await _agree(cluster) != before:
+            faults.append("after pruning the nodes stand elsewhere")
+        async with cluster.connect(node=name) as client:
+            await LightClient(cluster.genesis, state).sync(client)
+            fetched_bytes = client.counters.bytes_in
+    return {
+        "pruned bytes_per_trade": sum(left.values()) / plan.trades,
+        "pruned bytes_per_trade in snapshots": left.get("snapshots", 0) / plan.trades,
+        "prune_s": prune_s,
+        "light bytes_per_trade": state.stat().st_size / plan.trades,
+        "light bytes kept": state.stat().st_size,
+        "light bytes fetched": fetched_bytes,
     }
 
 
@@ -188,11 +227,4 @@ async def _settle(cluster: Cluster, plan: StoragePlan, progress: Progress) -> No
 
 def _weigh(cluster: Cluster, directory: Path) -> dict[str, int]:
     """Bytes on disk of the first node, by file; snapshots together."""
-    folder = node_directory(directory, cluster.nodes[0])
-    weights: dict[str, int] = {}
-    for path in sorted(folder.rglob("*")):
-        if path.is_file():
-            inside = path.relative_to(folder)
-            name = inside.parts[0] if len(inside.parts) > 1 else inside.name.removesuffix("-wal").removesuffix("-shm")
-            weights[name] = weights.get(name, 0) + path.stat().st_blocks * 512
-    return weights
+    return bytes_on_disk(node_directory(directory, cluster.nodes[0]))

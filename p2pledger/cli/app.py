@@ -27,6 +27,7 @@ from p2pledger.cli import (
     inspect,
     instructions,
     keys,
+    light,
     market,
     messages,
     money,
@@ -48,6 +49,7 @@ from p2pledger.cli import (
     snapshots,
     stake,
     statement,
+    storage,
     tasks,
     trail,
     transactions,
@@ -135,6 +137,8 @@ app.add_typer(reports.app, name="report", rich_help_panel=Heading.OVERSEE)
 
 app.add_typer(inspect.block_app, name="block", rich_help_panel=Heading.PROVE)
 app.command(short_help="Check stored data offline, from the genesis on.", rich_help_panel=Heading.PROVE)(verify.verify)
+app.add_typer(light.app, name="light", rich_help_panel=Heading.PROVE)
+app.add_typer(storage.app, name="storage", rich_help_panel=Heading.GOVERN)
 app.add_typer(proof.app, name="proof", rich_help_panel=Heading.PROVE)
 app.command(short_help="Write a file that proves a block final.", rich_help_panel=Heading.PROVE)(
     certificate.certificate

@@ -30,7 +30,16 @@ class Audit:
     state_root: str
     findings: tuple[str, ...]
     block_ids: tuple[bytes, ...] = ()
-    """Ids of the final blocks from height 1 on, to compare stores with each other."""
+    """Ids of the final blocks from ``first_height`` on, to compare stores with each other."""
+    first_height: int = 1
+    executed_from: int = 1
+    """A pruned store is executed again from its anchor on; ``transactions`` counts from this height."""
+
+    def differs_at(self, other: Audit) -> int | None:
+        """The lowest height at which both stores have a block, and not the same one."""
+        first = max(self.first_height, other.first_height)
+        pairs = zip(*(each.block_ids[first - each.first_height :] for each in (self, other)), strict=False)
+        return next((height for height, (own, others) in enumerate(pairs, first) if own != others), None)
 
 
 def audit_store(
@@ -54,11 +63,11 @@ def _walk(genesis: Genesis, store: Store, name: str, progress: Callable[[int], N
     last = genesis_step(genesis)
     transactions = 0
     finalised = 0
-    block_ids: list[bytes] = []
+    block_ids = [stored.id for stored in store.blocks(store.first_height, store.anchor_height)]
 
     def ended(*findings: str) -> Audit:
-        root = last.after.state_root.hex()
-        return Audit(name, last.block.height, transactions, root, tuple(findings), tuple(block_ids))
+        root, heights = last.after.state_root.hex(), (store.first_height, store.anchor_height + 1)
+        return Audit(name, last.block.height, transactions, root, tuple(findings), tuple(block_ids), *heights)
 
     try:
         for last in walk(genesis, store):

@@ -78,10 +78,12 @@ def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProo
     InvalidInput where there is none, PeerFault where the store is damaged.
     """
     from p2pledger.cli.walk import closing_of, walk
-    from p2pledger.ledger.finality import FinalityProof, Turn, turn_of
+    from p2pledger.ledger.finality import FinalityProof, turn_of
     from p2pledger.primitives.blocks import Header
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.storage_answers import Pruned
     from p2pledger.primitives.votes import Certificate
+    from p2pledger.server.anchor import headers_to_certificate, stored_turns
 
     if genesis.engine != "simplex":
         raise InvalidInput(f"under {genesis.engine} nobody signs that a block is final", code="wrong_engine")
@@ -90,7 +92,12 @@ def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProo
         raise InvalidInput(
             f"height {height} is not final here: the store ends at {final_height}", code="unknown_height"
         )
-    turns: list[Turn] = []
+    if height < store.first_height:
+        raise Pruned(f"block {height}", store.first_height)
+    if height <= store.anchor_height:
+        above, signed = headers_to_certificate(store, height)
+        return FinalityProof(genesis.encode(), tuple(stored_turns(store, 2, signed.epoch)), above, signed.data)
+    turns = list(stored_turns(store, 2, store.proved_epoch()))
     headers: list[Header] = []
 
     def proof(certificate: Certificate) -> FinalityProof:

@@ -12,12 +12,24 @@ if TYPE_CHECKING:
     from p2pledger.primitives.statements import SettledLine
     from p2pledger.primitives.transactions import SignedTransaction
 
-__all__ = ["Ended", "taken_in", "transactions_of"]
+__all__ = ["Ended", "kept_block", "taken_in", "transactions_of"]
 
 Ended = tuple["SignedTransaction", int]
 """A transaction, and the code with which it ended."""
 _BLOCKS_BACK: Final = 10_000
 """In so many blocks an offer is looked for."""
+
+
+async def kept_block(client: Client, height: int) -> BlockAnswer | None:
+    """None where the node has pruned it."""
+    from p2pledger.api.client import RequestFailed
+
+    try:
+        return await client.block(height)
+    except RequestFailed as error:
+        if error.code != "pruned":
+            raise
+        return None
 
 
 async def transactions_of(client: Client, genesis: Genesis, answer: BlockAnswer) -> list[Ended]:
@@ -71,7 +83,9 @@ async def taken_in(
                     missing.remove(placed.id)
         height -= 1
         if missing and height > oldest:
-            ended = await transactions_of(client, genesis, await client.block(height))
+            if (below := await kept_block(client, height)) is None:
+                break
+            ended = await transactions_of(client, genesis, below)
     lines: list[SettledLine] = []
     for taking in takings:
         offer = offers.get(taking.offer)

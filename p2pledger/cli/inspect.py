@@ -107,7 +107,7 @@ def show(
     """
     import trio
 
-    from p2pledger.cli.contents import taken_in, transactions_of
+    from p2pledger.cli.contents import kept_block, taken_in, transactions_of
     from p2pledger.cli.names import known_names
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.amounts import amount_text
@@ -123,8 +123,8 @@ def show(
             answer = await client.block(height)
             found = Block.decode(answer.block)
             before_ms = 0
-            if height:
-                before_ms = Block.decode((await client.block(height - 1)).block).header.time_ms
+            if height and (below := await kept_block(client, height - 1)):
+                before_ms = Block.decode(below.block).header.time_ms
             ended = await transactions_of(client, consortium.genesis, answer)
             names = await known_names(client, remote)
             settled = await _settled(client, height)
@@ -175,7 +175,8 @@ def show(
     print(f"block      {found.height}  {found.id.hex()}")
     print(f"parent     {found.height - 1 if found.height else 'genesis'}  {header.parent.hex()}")
     print(f"proposer   {seat}, view {header.view}")
-    print(f"time span  after {_moment(before_ms)} to {_moment(header.time_ms)}" if found.height else "time span  none")
+    since = _moment(before_ms) if before_ms else "a pruned block"
+    print(f"time span  after {since} to {_moment(header.time_ms)}" if found.height else "time span  none")
     part = f" for {reader or 'you'}" if found.digests and not answer.codes else ""
     content = f"{counted(len(found.digests), 'batch', 'batches')}, {counted(len(transactions), 'transaction')}{part}"
     print(f"content    {content}")

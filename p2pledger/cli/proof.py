@@ -14,7 +14,7 @@ from p2pledger.cli.output import command, emit, say
 if TYPE_CHECKING:
     from p2pledger.ledger.holding_proof import ProvedHolding
 
-__all__ = ["app"]
+__all__ = ["app", "holding_values", "tell_holding"]
 
 app = typer.Typer(help="Prove holdings to counterparties.", no_args_is_help=True)
 
@@ -27,7 +27,7 @@ def holdings(
     out: Annotated[Path, typer.Option("--out", help="The file to write.")],
     certificate: Annotated[
         Path | None,
-        typer.Option("--certificate", help="A finality certificate of this epoch, from epoch 2 on."),
+        typer.Option("--certificate", help="A finality certificate of this epoch, for a node that lacks its proofs."),
     ] = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -63,10 +63,10 @@ def holdings(
     out.write_bytes(data)
     found = check_holding(data, genesis.hash)
     if as_json:
-        emit("p2pledger.proof.holdings/1", {"file": str(out), "bytes": len(data), **_values(found)})
+        emit("p2pledger.proof.holdings/1", {"file": str(out), "bytes": len(data), **holding_values(found)})
     else:
         print(f"{out}: {len(data):,} bytes prove what {who} holds of {asset} at height {found.height}")
-        _tell(found, asset)
+        tell_holding(found, asset)
 
 
 @app.command("verify")
@@ -105,12 +105,12 @@ def verify_proof(
                 "amount": units if amount else None,
                 "unencumbered": found.is_unencumbered(units) if amount else None,
                 "why_not": found.why_not(units) if amount else "",
-                **_values(found),
+                **holding_values(found),
             },
         )
     else:
         print(f"{found.account.hex()} holds {asset} ({found.name})")
-        _tell(found, asset)
+        tell_holding(found, asset)
         if amount:
             print(f"  {amount} {asset}: {'unencumbered' if ok else 'NOT unencumbered: ' + found.why_not(units)}")
         how = "as known here" if known is not None else "compare it with the one that you know"
@@ -121,7 +121,7 @@ def verify_proof(
         raise SystemExit(1)
 
 
-def _tell(found: ProvedHolding, asset: str) -> None:
+def tell_holding(found: ProvedHolding, asset: str) -> None:
     from p2pledger.primitives.amounts import amount_text
 
     free, encumbered = amount_text(found.free, found.decimals), amount_text(found.encumbered, found.decimals)
@@ -132,7 +132,7 @@ def _tell(found: ProvedHolding, asset: str) -> None:
         print(f"  the account is {found.owner.hex()}'s")
 
 
-def _values(found: ProvedHolding) -> dict[str, Any]:
+def holding_values(found: ProvedHolding) -> dict[str, Any]:
     from p2pledger.primitives.names import asset_text
 
     return {

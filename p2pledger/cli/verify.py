@@ -83,9 +83,7 @@ def verify(
     sound = [audit for audit in audits if not audit.findings]
     for one in sound:
         for other in sound:
-            both = min(one.height, other.height)
-            if one.name < other.name and one.block_ids[:both] != other.block_ids[:both]:
-                at = next(i for i in range(both) if one.block_ids[i] != other.block_ids[i]) + 1
+            if one.name < other.name and (at := one.differs_at(other)):
                 findings.append(f"{one.name} and {other.name} have different final blocks at height {at}")
     if as_json:
         emit(
@@ -99,6 +97,8 @@ def verify(
                         "ok": not audit.findings,
                         "verdict": verdict_of(audit).lower(),
                         "height": audit.height,
+                        "first_height": audit.first_height,
+                        "executed_from": audit.executed_from,
                         "transactions": audit.transactions,
                         "state_root": audit.state_root,
                         "findings": list(audit.findings),
@@ -117,6 +117,10 @@ def verify(
         print(
             table(("node", "verdict", "height", "transactions", "state root"), rows, right=("height", "transactions"))
         )
+        for audit in sound:
+            if audit.executed_from > 1:
+                kept = f"{audit.name} keeps blocks from height {audit.first_height} on"
+                say(f"  {kept}; executed from height {audit.executed_from}, on a proved snapshot")
         for finding in findings:
             say(f"  {finding}")
     if findings:

@@ -17,6 +17,7 @@ from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.rules_in_force import may_follow
 from p2pledger.ledger.transition import Outcome, execute_block
+from p2pledger.ledger.validator_chain import ValidatorChain
 from p2pledger.node.batches import BadBatch, check_batch
 from p2pledger.node.engines import rule_of
 from p2pledger.node.epochs import Epochs
@@ -29,6 +30,9 @@ from p2pledger.primitives.hashing import SEAL_TAG
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.validators import Validators
 from p2pledger.primitives.votes import Certificate, VoteKind
+from p2pledger.server.anchor import check_blocks, final_block, proved_state
+from p2pledger.server.config import SNAPSHOTS_FOLDER
+from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.store import Store, StoredBlock
 
 __all__ = ["Step", "closing_of", "genesis_step", "walk"]
@@ -54,12 +58,24 @@ def genesis_step(genesis: Genesis) -> Step:
     return Step(genesis.block, outcome, outcome, None)
 
 
+def _anchor_step(genesis: Genesis, store: Store) -> Step:
+    """The snapshot that a pruned store stands on. The blocks below it are checked by their hashes."""
+    height = store.anchor_height
+    snapshots = Snapshots(store.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
+    validators = ValidatorChain(genesis) if genesis.engine == _SIGNED_BY_VOTES else None
+    version = proved_state(store, snapshots, height, validators)
+    check_blocks(genesis, store, store.first_height, height)
+    above = final_block(store, height + 1).header
+    outcome = Outcome(version, b"", b"", above.parent_state_root, above.parent_receipts_root)
+    return Step(final_block(store, height), outcome, outcome, None)
+
+
 def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
-    """All final blocks from height 1 on. PeerFault with the block and what is wrong with it, where one is not right."""
-    step = genesis_step(genesis)
+    """All final blocks from height 1 on, or above the anchor of a pruned store. PeerFault names one that is wrong."""
+    step = _anchor_step(genesis, store) if store.anchor_height else genesis_step(genesis)
     epochs = Epochs(genesis)
     makers, spec = Makers(genesis, epochs), Chainspec.of(genesis)
-    for stored in store.blocks(1, store.load().height):
+    for stored in store.blocks(step.block.height + 1, store.load().height):
         where = f"block {stored.id.hex()} at height {stored.height}"
         parent, outcome = step.block, step.after
         try:

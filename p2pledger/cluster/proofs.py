@@ -12,6 +12,8 @@ import trio
 from p2pledger.api.client import Client, RequestFailed
 from p2pledger.ledger.finality import FinalityProof, Turn
 from p2pledger.ledger.holding_proof import HoldingProof, check_holding, proved_owner, rows_to_prove
+from p2pledger.ledger.validator_chain import ValidatorChain
+from p2pledger.light.fetch import fetch_turns
 from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.genesis import Genesis
@@ -38,7 +40,7 @@ async def fetch_holding_proof(
     A state is certified by the block after it, some milliseconds later: for so long this asks again.
 
     ``turns``: how the validators changed since the genesis, as a finality certificate of the same epoch or a later one
-    has them; none are needed in the first two epochs. InvalidInput ``wrong_engine`` or ``no_turns``, and PeerFault
+    has them; without them the node is asked. InvalidInput ``wrong_engine`` or ``no_turns``, and PeerFault
     ``unknown_holding`` where account or asset do not exist; RequestFailed ``not_ready`` before the first block.
     """
     if genesis.engine != "simplex":
@@ -63,14 +65,23 @@ async def fetch_holding_proof(
             continue
         needed = max(0, header.epoch - 1)
         if len(turns) < needed:
-            raise InvalidInput(
-                f"the validators of epoch {header.epoch} have to be shown",
-                why="a node keeps only its newest states",
-                hint="Name a certificate of this epoch: p2pledger certificate writes one from a node's store",
-                code="no_turns",
-            )
+            turns = await _turns_of(client, genesis, header.epoch)
         finality = FinalityProof(genesis.encode(), turns[:needed], (header.encode(),), answer.finalisation)
         data = HoldingProof(finality.encode(), account, asset, answer.proofs).encode()
         check_holding(data, genesis.hash)
         return data
     raise P2PLedgerError(f"no state from height {least_height} on was certified in time", code="not_ready")
+
+
+async def _turns_of(client: Client, genesis: Genesis, epoch: int) -> tuple[Turn, ...]:
+    turns: list[Turn] = []
+    try:
+        await fetch_turns(client, ValidatorChain(genesis), epoch, turns.append)
+    except RequestFailed as error:
+        raise InvalidInput(
+            f"the validators of epoch {epoch} have to be shown",
+            why="the node's program is too old for that" if error.code == "unknown_query" else error.what,
+            hint="Name a certificate of this epoch: p2pledger certificate writes one from a node's store",
+            code="no_turns",
+        ) from None
+    return tuple(turns)

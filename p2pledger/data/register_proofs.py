@@ -23,7 +23,7 @@ from p2pledger.data.source import Source
 from p2pledger.data.tables import TABLES
 from p2pledger.ledger import proofs
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.finality import MAX_FINALITY_BYTES, FinalityProof, Turn, check_finality, turn_of
+from p2pledger.ledger.finality import MAX_FINALITY_BYTES, FinalityProof, check_finality, turn_of
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import holder_of
@@ -71,9 +71,11 @@ def _put(file: IO[bytes], record: Value) -> None:
 def _certified_state(source: Source) -> tuple[core.Version, FinalityProof]:
     genesis, finals, last = source.past.genesis, source.past.finals, source.selection.last
     wanted = genesis_state(genesis)
-    turns, headers = list[Turn](), list[bytes]()
-    for block in replay(source.past, finals.newest()):
+    turns, headers = source.past.turns(), list[bytes]()
+    for block in replay(source.past, finals.newest(), last):
         header, finalisation = block.header, finals.certificate(VoteKind.FINALISE, block.header.id)
+        if header.height == last + 1:
+            wanted = block.before
         if header.height > last:
             headers.append(header.encode())
             if finalisation:
@@ -84,8 +86,6 @@ def _certified_state(source: Source) -> tuple[core.Version, FinalityProof]:
                 return wanted, proof
         if finalisation and header.epoch == len(turns) + 1:
             turns.append(turn_of(block.before, [header], Certificate.decode(finalisation)))
-        if header.height == last:
-            wanted = block.outcome.version
     hint = "Ask again after the next block"
     raise InvalidInput(f"no finalisation above height {last} is stored here", hint=hint, code="no_certificate")
 

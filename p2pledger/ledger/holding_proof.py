@@ -42,8 +42,10 @@ __all__ = [
     "HoldingProof",
     "ProvedHolding",
     "check_holding",
+    "holding_under",
     "owner_in",
     "proved_owner",
+    "proved_row",
     "rows_to_prove",
 ]
 
@@ -129,10 +131,10 @@ def owner_in(account: bytes, row: bytes | None) -> bytes:
 
 def proved_owner(root: bytes, account: bytes, rows: Sequence[bytes]) -> bytes:
     """Whose account it is by the proofs of a file. PeerFault ``bad_proof`` or ``wrong_row`` where they do not say."""
-    return owner_in(account, _proved(root, rows[_OWNERS], (Table.OWNERS, account)))
+    return owner_in(account, proved_row(root, rows[_OWNERS], (Table.OWNERS, account)))
 
 
-def _proved(root: bytes, data: bytes, wanted: tuple[int, bytes]) -> bytes | None:
+def proved_row(root: bytes, data: bytes, wanted: tuple[int, bytes]) -> bytes | None:
     """The row that a proof shows, which must be the one that is wanted."""
     table, key, row = proofs.verify(root, data)
     if (table, key) != wanted:
@@ -148,13 +150,17 @@ def check_holding(data: bytes, genesis_hash: bytes | None = None) -> ProvedHoldi
     the account is proved not to exist.
     """
     proof = HoldingProof.decode(data)
-    finality = check_finality(proof.finality, genesis_hash)
+    return holding_under(check_finality(proof.finality, genesis_hash), proof.account, proof.asset, proof.rows)
+
+
+def holding_under(finality: Finality, holder: bytes, held: bytes, proved: Sequence[bytes]) -> ProvedHolding:
+    """What the proofs of ``rows_to_prove`` show under a final header. PeerFault as from ``check_holding``."""
     root = finality.header.parent_state_root
-    owner = proved_owner(root, proof.account, proof.rows)
-    wanted = rows_to_prove(proof.account, owner, proof.asset)
-    rows = [_proved(root, data, place) for data, place in zip(proof.rows, wanted, strict=True)]
+    owner = proved_owner(root, holder, proved)
+    wanted = rows_to_prove(holder, owner, held)
+    rows = [proved_row(root, data, place) for data, place in zip(proved, wanted, strict=True)]
     if rows[0] is None or rows[2] is None:
-        what = f"asset {asset_text(proof.asset)}" if rows[0] is None else f"account {proof.account.hex()}"
+        what = f"asset {asset_text(held)}" if rows[0] is None else f"account {holder.hex()}"
         raise PeerFault(f"there is no {what}", code="unknown_holding")
     asset, account = Asset.decode(rows[0]), Account.decode(rows[2])
     holding = Holding() if rows[1] is None else Holding.decode(rows[1])
@@ -162,9 +168,9 @@ def check_holding(data: bytes, genesis_hash: bytes | None = None) -> ProvedHoldi
     return ProvedHolding(
         finality,
         finality.header.height - 1,
-        proof.account,
+        holder,
         owner,
-        proof.asset,
+        held,
         asset.decimals,
         asset.name,
         holding.free,

@@ -134,6 +134,8 @@ class VotingTalk(Talk):
             elif not proved and (closed := node.closing(height)) is not None:
                 blocks.extend(closed[0])
                 proved, certificate = len(blocks), closed[1]
+            if proved and node.retention.keeps_turns and node.epochs.after(height) > node.epochs.after(height - 1):
+                break  # With a finalisation of each epoch the other node can record its turns, too.
         if proved:
             self._host.send(session, Chain(tuple(blocks[:proved]), certificate))
         self._host.send(session, self._host.standing())

@@ -25,7 +25,7 @@ class Pruned(InvalidInput):
         super().__init__(
             f"{what} is pruned here",
             why=f"this node answers from height {first_height} on",
-            hint="Ask an archive node for earlier heights",
+            hint="Ask from there on, or ask an archive node",
         )
         self.first_height = first_height
 

@@ -25,7 +25,8 @@ class Timeline:
         """The block that settled, cancelled or rejected it."""
         # Only its lock and its end take the status of a fail away.
         looks = sorted({self.ended - 1 if self.ended else height, row.irrevocable.height - 1}, reverse=True)
-        self.last_failing = next((at for at in looks if self._holds(is_failing, at)), 0)
+        is_known = not 0 < self.ended <= past.index.base
+        self.last_failing = next((at for at in looks if is_known and self._holds(is_failing, at)), 0)
         """The last block after which it was failing."""
 
     def first_failing(self) -> int:
@@ -41,4 +42,6 @@ class Timeline:
         return data is not None and test(InstructionRow.decode(data))
 
     def _first(self, test: Callable[[InstructionRow], bool], until: int) -> int:
-        return bisect_left(range(until), True, self._row.entry.height, key=lambda at: self._holds(test, at))
+        """What happened before the index begins counts as happened at its base, which is in no period."""
+        lowest = max(self._row.entry.height, self._past.index.base)
+        return bisect_left(range(until), True, lowest, key=lambda at: self._holds(test, at))

@@ -28,6 +28,8 @@ def period_of(past: Past, first: str = "", last: str = "") -> tuple[int, int]:
         raise InvalidInput(f"{last} is before {first}", hint="Name the beginning with --from", code="bad_time")
     after, until = (past.index.height_at(number) if is_time else number for is_time, number in (begins, ends))
     until = max(0, min(until, newest))
+    if first:
+        past.require_state(max(0, after))
     return max(0, min(after, until)), until
 
 

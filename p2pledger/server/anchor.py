@@ -19,6 +19,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.parameters import limits_of
 from p2pledger.primitives.records import CertificateRecord
+from p2pledger.storage.errors import DamagedStore
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.store import Store
 
@@ -102,7 +103,10 @@ def proved_state(store: Store, snapshots: Snapshots, height: int, validators: Va
         for turn in stored_turns(store, validators.epoch + 1, certificate.epoch):
             validators.add(turn)
         validators.check(headers, certificate.data)
-    snapshot = snapshots.check(snapshots.path_of(height))
+    try:
+        snapshot = snapshots.check(snapshots.path_of(height))
+    except DamagedStore as error:  # Its advice to delete the file is for archives.
+        raise PeerFault(error.what, why=error.why, code="bad_snapshot") from None
     if (snapshot.block_id, snapshot.state_root) != (above.parent, above.parent_state_root):
         raise PeerFault(f"snapshot {height} is not the state that block {above.height} names", code="wrong_root")
     return import_chunks(snapshot.rows(), root=above.parent_state_root)

@@ -8,6 +8,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
 import trio
@@ -24,7 +26,14 @@ from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.records import TurnRecord
 from p2pledger.primitives.votes import Certificate
 from p2pledger.server.anchor import check_blocks, final_block, proved_state, scanned
-from p2pledger.server.config import INDEX_FOLDER, ServerConfig
+from p2pledger.server.config import (
+    INDEX_FOLDER,
+    SNAPSHOTS_FOLDER,
+    ServerConfig,
+    load_config,
+    load_genesis,
+    load_keypair,
+)
 from p2pledger.server.journal import Journal
 from p2pledger.storage.database import translated
 from p2pledger.storage.errors import DamagedStore, StorageFailed
@@ -32,7 +41,7 @@ from p2pledger.storage.index_reader import IndexReader
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.store import Store
 
-__all__ = ["Pruner", "in_background"]
+__all__ = ["Pruner", "in_background", "prune_directory"]
 
 _BETWEEN_SLICES_S: Final = 0.005
 
@@ -122,6 +131,18 @@ class Pruner:
             batches = [scanned(genesis, digest, store.batch(digest)) for digest in block.digests]
             state = execute_block(state, batches, header=header, spec=spec).version
             self._pause()
+
+
+def prune_directory(directory: Path, keep_blocks: int) -> int:
+    """Prune a stopped node once; how many blocks went. Errors are those of ``Store.open`` and ``Pruner.prune``."""
+    config, genesis = replace(load_config(directory), keep_blocks=keep_blocks).check(), load_genesis(directory)
+    snapshots = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
+    key, name = load_keypair(directory).public_key, "p2pledger storage prune"
+    with Store.open(directory, network_id=genesis.network_id, node_key=key, name=name, fresh=False) as store:
+        blocks = Pruner(config, genesis, store, snapshots).prune()
+        if store.first_height > 1:
+            store.allow_shrinking()
+    return blocks
 
 
 async def in_background(work: Callable[[], int | None], store: Store, journal: Journal) -> None:

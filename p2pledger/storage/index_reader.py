@@ -18,6 +18,7 @@ from typing import Any, Final
 from p2pledger.primitives.codec import Value, decode_own
 from p2pledger.primitives.history import BlockEntries, OutcomeLine
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.storage_answers import Pruned
 from p2pledger.storage.errors import DamagedStore, StorageFailed
 
 __all__ = [
@@ -92,6 +93,7 @@ class IndexReader:
             )
         with told(self.path):
             self._file = self.path.stat().st_ino
+            self._base: int | None = None
             self._reader = sqlite3.connect(
                 f"{self.path.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None, check_same_thread=False
             )
@@ -116,6 +118,17 @@ class IndexReader:
         self._follow()
         [(newest,)] = self._rows("SELECT coalesce(max(height), -1) FROM blocks")
         return int(newest)
+
+    @property
+    def base(self) -> int:
+        """The height whose state the index begins with: 0, or that of a snapshot. It knows what happened above."""
+        if self._base is None:
+            [(self._base,)] = self._rows("SELECT min(height) FROM blocks")
+        return self._base or 0
+
+    def _require_state(self, height: int) -> None:
+        if self._base != 0 and max(height, 0) < self.base:
+            raise Pruned(f"the past up to height {self.base}", self.base + 1)
 
     @property
     def block(self) -> bytes:
@@ -146,6 +159,7 @@ class IndexReader:
     def receipts(self, height: int) -> tuple[bytes, bytes, dict[int, str]]:
         """Of the transactions of a block: 32 bytes of each identifier, 4 of each receipt, and which rules refused, by
         number from 0 on."""
+        self._require_state(height - 1)
         found = self._rows("SELECT ids, codes, rules FROM blocks WHERE height = ?", height)
         ids, codes, rules = found[0] if found else (b"", b"", b"")
         return ids, codes, dict(decode_own(rules, what="rules of the index")) if rules else {}
@@ -155,6 +169,7 @@ class IndexReader:
 
         At most ``limit`` entries, in order; what concerned everybody is among them.
         """
+        self._require_state(height if skip >= MOST_IN_BLOCK else height - 1)
         sql = "SELECT height, data FROM entries WHERE account = ? AND height >= ? ORDER BY height"
         with (
             self._reading,
@@ -220,6 +235,7 @@ class IndexReader:
 
     def row(self, table: int, key: bytes, height: int) -> bytes | None:
         """The row of a key as the block of ``height`` left it; None if there was none."""
+        self._require_state(height)
         sql = "SELECT value FROM rows WHERE tbl = ? AND key = ? AND height <= ? ORDER BY height DESC LIMIT 1"
         found = self._rows(sql, int(table), key, height)
         return found[0][0] if found else None
@@ -228,6 +244,7 @@ class IndexReader:
         self, table: int, height: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
     ) -> list[tuple[bytes, bytes]]:
         """Up to ``limit`` (key, row) below a prefix and behind ``after``, in key order, as a block left them."""
+        self._require_state(height)
         start = prefix if after is None or after < prefix else after + b"\0"
         values = {"table": int(table), "height": height, "start": start, "end": prefix + _BEHIND_ALL, "limit": limit}
         with self._reading, told(self.path):
@@ -238,6 +255,7 @@ class IndexReader:
 
         It reads versions as they lie, and jumps over the rest of the last key of each page.
         """
+        self._require_state(height)
         sql = "SELECT key, height, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? ORDER BY key, height LIMIT ?"
         start = prefix
         while versions := self._rows(sql, int(table), start, prefix + _BEHIND_ALL, _PAGE):
@@ -270,6 +288,7 @@ class IndexReader:
         self, table: int, first: int, last: int, prefix: bytes = b""
     ) -> Iterator[tuple[int, bytes, bytes | None]]:
         """(height, key, row) of all changes below a prefix from one height to another, by height and key."""
+        self._require_state(first - 1)
         return self._sorted(
             "SELECT height, key, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? AND height BETWEEN ? AND ?",
             (int(table), prefix, prefix + _BEHIND_ALL, first, last),
@@ -281,6 +300,7 @@ class IndexReader:
         self, first: int, last: int, accounts: Collection[bytes] | None = None
     ) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
         """(height, account, entries) from one height to another, by height and account; of some accounts or of all."""
+        self._require_state(first - 1)
         among = "" if accounts is None else f" AND account IN ({','.join('?' * len(accounts))})"
         found = self._sorted(
             f"SELECT height, account FROM entries WHERE height BETWEEN ? AND ?{among}",

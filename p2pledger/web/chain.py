@@ -113,6 +113,7 @@ class TransactionAnswer:
 
 def block_line(look: Look, height: int) -> BlockLine:
     """One block in a list."""
+    look.past.require_state(max(0, height - 1))
     header = look.block(height).header
     ids, codes, _ = look.past.index.receipts(height)
     refused = len(ids) // 32 - array("H", codes)[::2].count(0) if look.scope.reads_all else None
@@ -123,7 +124,9 @@ def block_line(look: Look, height: int) -> BlockLine:
 def blocks(look: Look, after: Height = "", limit: Limit = 50) -> Blocks:
     """Final blocks, the newest first."""
     newest = min(_number(after) - 1, look.height) if after else look.height
-    lines = tuple([block_line(look, height) for height in range(newest, max(-1, newest - limit), -1)])
+    # A page ends with the oldest block that is kept. The next one then says from which height on one can ask.
+    below = -1 if (first := look.past.first_height) == 1 else min(first, newest) - 1
+    lines = tuple([block_line(look, height) for height in range(newest, max(below, newest - limit), -1)])
     return Blocks(lines, str(lines[-1].height) if lines and lines[-1].height else "")
 
 
@@ -150,10 +153,10 @@ def height_named(look: Look, named: str) -> int:
 def block(look: Look, block: BlockName) -> BlockAnswer:
     """One final block, by its height or identifier."""
     height = height_named(look, block)
-    found = look.block(height)
+    line, found = block_line(look, height), look.block(height)
     header = found.header
     return BlockAnswer(
-        block_line(look, height),
+        line,
         header.parent,
         header.proposer,
         found.digests,
@@ -216,6 +219,8 @@ def transaction(look: Look, id: Digest) -> TransactionAnswer:
     [outcome] = look.past.index.outcomes([id])
     if outcome is None or outcome.height > look.height:
         hint = "It may still be on its way; above the height up to which it was valid it never comes"
+        if look.past.index.base:
+            hint += f". This node knows transactions from height {look.past.index.base + 1} on"
         raise InvalidInput(f"no final block has a transaction {id.hex()}", hint=hint, code="unknown_transaction")
     ids, codes, rules = look.past.index.receipts(outcome.height)
     index = next(at for at in range(len(ids) // 32) if ids[32 * at : 32 * at + 32] == id)

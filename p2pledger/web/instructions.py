@@ -122,10 +122,11 @@ def instruction(look: Look, instruction: Annotated[str, within(1, 64)]) -> Instr
     forecast: Forecast | None = None
     if line.processing in ("pending", "accepted") and line.settlement != "settled":
         forecast = look.view("forecast", identifier)
-    if line.matching == "matched":
-        steps.insert(1, _matched(look, identifier))
+    if line.matching == "matched" and (matched := _matched(look, identifier)).height > look.past.index.base:
+        steps.insert(1, matched)
     final = next((step.height for step in steps if step.name == "final"), 0)
-    return InstructionAnswer(found, forecast, tuple(steps), steps_of(look, look.block(final).header) if final else ())
+    way = steps_of(look, look.block(final).header) if final >= look.past.first_height else ()
+    return InstructionAnswer(found, forecast, tuple(steps), way)
 
 
 def _matched(look: Look, identifier: bytes) -> MomentLine:
@@ -135,7 +136,7 @@ def _matched(look: Look, identifier: bytes) -> MomentLine:
         row = Books(look.past.index.at(height)).row(InstructionRow, identifier)
         return row is not None and row.matched is Matched.MATCHED
 
-    height = bisect_left(range(look.height), True, key=is_matched)
+    height = bisect_left(range(look.height), True, look.past.index.base, key=is_matched)
     return MomentLine("matched", height, look.past.index.time_at(height) or 0)
 
 

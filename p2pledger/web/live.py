@@ -172,6 +172,7 @@ class Live:
             newest = past.index.height
             if newest < position.height:
                 return "", position
+            past.require_state(position.height)
             there = (past.index.block_at(position.height) or b"").hex()
             if not there.startswith(position.block.hex()):
                 what = f"event {position.height}-{position.block.hex()} is not of this chain"

@@ -94,7 +94,7 @@ def events(
     look.require("the events of", who, asset)
     if asset:
         look.asset(asset)
-    position = position_of(after) if after else Position()
+    position = position_of(after) if after else Position(look.past.index.base + 1)
     lines: list[Moved | Changed] = []
     while True:
         page = happened(look, who, position, _EVENTS_AT_ONCE if asset else limit + 1)

@@ -1,6 +1,6 @@
 """How the validators changed, which each proof from epoch 2 on has to show (``ledger/finality.py``).
 
-A turn is proved under the state root of its time, and neither node nor index keeps old trees. So the chain is executed
+Nodes record their turns. Where some are missing, as in the store of an older program, the chain is executed
 again here: only when somebody asks for such a proof, a piece for each request, and each block once.
 """
 
@@ -33,6 +33,8 @@ class Turns:
         """Those that show the validators of an epoch. Problematic ``busy`` where that takes several requests."""
         if epoch < 2:
             return ()
+        if len(recorded := look.past.turns()) >= epoch - 1:
+            return tuple(recorded[: epoch - 1])
         if not self._working.acquire(blocking=False):
             raise self._busy()
         try:

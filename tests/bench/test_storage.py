@@ -13,6 +13,7 @@ async def test_trades_are_weighed_and_the_nodes_come_back_where_they_were() -> N
     run = await run_storage(StoragePlan(trades=300, validators=1), Silent())
     assert run["faults"] == []
     assert run["bytes_per_trade in chain.db"] > 300  # a trade alone has more bytes than that
+    assert run["light bytes_per_trade"] < run["pruned bytes_per_trade in snapshots"] < run["pruned bytes_per_trade"]
     assert run["restart_s"] > 0
     rows = rows_of([run, run])
     assert {row["what"] for row in rows} >= {"bytes_per_trade", "restart_s"}

@@ -102,12 +102,21 @@ async def test_cometbft_3878_without_a_snapshot_the_cause_is_named_and_blocks_ar
         async with started(config) as node, client_of(node, NEWCOMER) as client:
             assert trio.current_time() - begun_s < 30
             await caught_up(node, validator)
-            # Pieces of the chain pass over epochs. The turns of these come from the peer, with nobody insisting.
-            for epoch in range(2, 12):
-                while not await has_turn(client, epoch):  # noqa: ASYNC110
-                    await trio.sleep(0.05)
+            assert len((await client.turns(2)).turns) > 8
     [fallback] = events(config, "state_sync_fallback")
     assert f"node-1 at 127.0.0.1:{validator.port}: it has no snapshot" in fallback["sentence"]
+
+
+async def test_a_missing_turn_is_fetched_from_a_peer(tmp_path: Path) -> None:
+    async with started(grown(tmp_path)) as validator:
+        config = newcomer(tmp_path, address_of(validator))
+        async with started(config):
+            pass
+        with closing(sqlite3.connect(config.directory / "chain.db")) as file, file:
+            assert file.execute("DELETE FROM meta WHERE name LIKE 'turn %02'").rowcount
+        async with started(config) as node, client_of(node, NEWCOMER) as client:
+            while not await has_turn(client, 2):  # noqa: ASYNC110
+                await trio.sleep(0.05)
 
 
 async def has_turn(client: Any, epoch: int) -> bool:

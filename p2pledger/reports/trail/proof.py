@@ -30,7 +30,7 @@ from typing import IO, Final
 from p2pledger import core
 from p2pledger.ledger import proofs
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.finality import Finality, FinalityProof, Turn, check_finality, turn_of
+from p2pledger.ledger.finality import Finality, FinalityProof, check_finality, turn_of
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import Refused
@@ -138,10 +138,10 @@ def records_of(past: Past, read: Reading, subject: Subject, after: int = 0) -> I
         hint = "Ask an auditor or a node's operator, or prove a holding: p2pledger proof holdings"
         raise InvalidInput("only who may read everything gets this proof", why=why, hint=hint, code="not_entitled")
     yield "trail", _FORMAT, subject.kind, subject.name, subject.marks, tuple(sorted(subject.holdings))
-    last, turns, followed = read.place.height, list[Turn](), set[_Place]()
+    last, turns, followed = read.place.height, past.turns(), set[_Place]()
     opening: core.Version | None = None
     below: Replayed | None = None
-    for block in replay(past, past.finals.newest()):
+    for block in replay(past, past.finals.newest(), after):
         header = block.header
         if header.epoch == len(turns) + 1 and (certificate := _certificate(past, header.height)):
             turns.append(turn_of(block.before, [header], Certificate.decode(certificate)))

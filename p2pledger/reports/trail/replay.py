@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from p2pledger import core
 from p2pledger.ledger.books import Books, Written
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.market.dealings.instructions import InstructionRow
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.market.reading.access import Reading
@@ -44,15 +43,15 @@ class Replayed:
 
 def trail(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterator[Step]:
     """The steps above height ``after``, as far as the reader may see them."""
-    for block in replay(past, read.place.height):
+    for block in replay(past, read.place.height, after):
         if block.header.height > after and (evidence := evidence_of(block, subject, read)):
             yield step_of(evidence)
 
 
-def replay(past: Past, last: int) -> Iterator[Replayed]:
-    """The blocks from height 1 to ``last``. DamagedStore where one does not follow from the one below."""
-    spec, parent, state = Chainspec.of(past.genesis), past.genesis.block.id, genesis_state(past.genesis)
-    for height in range(1, last + 1):
+def replay(past: Past, last: int, after: int = 0) -> Iterator[Replayed]:
+    """The blocks up to ``last``, at least those above ``after``. DamagedStore where one does not fit; Pruned."""
+    spec, (base, parent, state) = Chainspec.of(past.genesis), past.replay_base(after)
+    for height in range(base + 1, last + 1):
         block, batches = block_at(past, height)
         if (block.header.parent, block.header.parent_state_root) != (parent, state.root()):
             hint = "Stop the node and run: p2pledger verify"

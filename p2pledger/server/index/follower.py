@@ -5,7 +5,7 @@ snapshot that is not younger, or the genesis, and the blocks after it. Mostly th
 that is far behind finds only younger ones there, so it keeps one of its own in ``index/`` until it has come nearer.
 
 An index that is not of this chain, since the node was set back or synced anew, is thrown away and made again from the
-first block on.
+first block on. Beside a pruned store it begins with the snapshot that the store stands on.
 """
 
 from __future__ import annotations
@@ -125,16 +125,24 @@ class Follower:
 
     def _is_of_this_chain(self) -> bool:
         height = self._index.height
+        anchor = self._finals.anchor()
+        if height < anchor or (self._index.base and not anchor):
+            return False  # The node has pruned what the index lacks, or has fetched all blocks anew.
         return height == 0 or self._finals.block_id(height) == self._index.block
 
     def _begin(self) -> None:
         """Makes the state after the newest block of the index, or begins the index."""
-        if self._index.height > 0 and not self._is_of_this_chain():
+        if self._index.height >= 0 and not self._is_of_this_chain():
             self._index.notes.append(
                 f"The index is made anew: the block of its height {self._index.height} is not final here"
             )
             self._index.clear()
         self._stand(self._genesis.block, genesis_state(self._genesis))
+        if anchor := self._finals.anchor():
+            snapshot = self._of_node.check(self._of_node.path_of(anchor))
+            self._stand(
+                Block.decode(self._finals.block(anchor)), import_chunks(snapshot.rows(), root=snapshot.state_root)
+            )
         if self._index.height < 0:
             self._index.write([first_history(self._block, self.version)])
         self._own.remove(above_height=self._index.height)

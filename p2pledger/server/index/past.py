@@ -9,21 +9,27 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from p2pledger import core
 from p2pledger.ledger.books import Readable
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.finality import Turn
+from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.market.reading import views
 from p2pledger.ledger.market.reading.days import calendar_of, close_of
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.rules_in_force import rules_after
+from p2pledger.ledger.snapshot import import_chunks
 from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.dates import day_of_text
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.history import Moment
-from p2pledger.server.config import INDEX_FOLDER, load_genesis, load_keypair
+from p2pledger.primitives.storage_answers import Pruned
+from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
 from p2pledger.storage.finals import Finals
 from p2pledger.storage.index_reader import IndexReader
+from p2pledger.storage.snapshots import Snapshots
 
 __all__ = ["NotKept", "Past"]
 
@@ -74,6 +80,31 @@ class Past:
         self.index.close()
         self.finals.close()
 
+    @property
+    def first_height(self) -> int:
+        """The oldest block that can be asked about. The state before it is known as well."""
+        return max(self.finals.first(), self.index.base + 1)
+
+    def require_state(self, height: int) -> None:
+        """Pruned unless the state after this height, and all that happened since, is known here."""
+        if height + 1 < (first := self.first_height):
+            raise Pruned(f"the past up to height {first - 1}", first)
+
+    def replay_base(self, height: int) -> tuple[int, bytes, core.Version]:
+        """Height, block and state from which blocks are executed again to reach a height. Pruned if there is none."""
+        anchor = self.finals.anchor()
+        if not anchor:
+            return 0, self.genesis.block.id, genesis_state(self.genesis)
+        if height < anchor:
+            raise Pruned("the state from which these blocks would be executed again", anchor + 1)
+        snapshots = Snapshots(self.index.path.parent.parent / SNAPSHOTS_FOLDER, network_id=self.genesis.network_id)
+        snapshot = snapshots.check(snapshots.path_of(anchor))
+        return anchor, snapshot.block_id, import_chunks(snapshot.rows(), root=snapshot.state_root)
+
+    def turns(self) -> list[Turn]:
+        """The proofs of the validators that the node has recorded, from epoch 2 on."""
+        return [Turn.decode(data) for data in self.finals.turns()]
+
     def height_at(self, time_ms: int) -> int:
         """The last block that was not later. NotKept where all are."""
         height = self.index.height_at(time_ms)
@@ -94,6 +125,7 @@ class Past:
             row = calendar_of(self._newest(), register)
             asked_ms, calendar = close_of(row, min(number, _LAST_DAY)), row.name
         height = min(newest, number if kind == "height" else max(0, index.height_at(asked_ms)))
+        self.require_state(max(height, 0))
         if height == newest < final:
             above = Block.decode(self.finals.block(newest + 1)).header
             if number > newest if kind == "height" else asked_ms >= above.time_ms:
@@ -109,6 +141,7 @@ class Past:
         newest = self.index.height
         if not 0 <= height <= newest:
             raise NotKept(max(0, newest), f"height {height} is not in the index; the newest there is {newest}")
+        self.require_state(height)
         if height < newest:  # Views judge by the rules of the next block.
             rules = Block.decode(self.finals.block(height + 1)).header.protocol_version
             time_ms = self.index.time_at(height) or 0

@@ -42,6 +42,7 @@ from p2pledger.primitives.history import (
     Position,
 )
 from p2pledger.primitives.messages import Answer, Query, decode_message
+from p2pledger.primitives.storage_answers import Pruned
 from p2pledger.server.index.follower import Follower
 from p2pledger.server.index.past import NotKept, Past
 from p2pledger.storage.finals import Finals
@@ -163,6 +164,8 @@ class Service:
             answer = Answer(query.request, "", reply.values() if isinstance(reply, Reply) else reply)
         except _NoAnswer as refusal:
             answer = Answer(query.request, refusal.code, (refusal.sentence,))
+        except Pruned as refusal:
+            answer = Answer(query.request, refusal.code, (str(refusal),))
         except NotEntitled as refusal:
             answer = Answer(query.request, "not_entitled", (str(refusal),))
         except PeerFault as fault:
@@ -185,7 +188,8 @@ class Service:
             if self._index.height < height:
                 raise _NoAnswer("index_starting", "the index is being made anew: ask again")
             await trio.lowlevel.checkpoint()  # Others have questions, too.
-        return OutcomesAnswer(height, tuple(lines))
+        # An index that begins with a snapshot cannot say up to which height a transaction is in no block.
+        return OutcomesAnswer(0 if self._index.base else height, tuple(lines))
 
     async def _moment(self, reader: Identity, fields: Fields) -> Moment:
         kind, number = fields.text("kind", most=8), fields.integer("number", most=2**62)
@@ -280,7 +284,7 @@ class Service:
 
     def _page(self, account: bytes, asset: bytes, position: Position, limit: int) -> EventsAnswer:
         index, height = self._index, position.height
-        if position.block:
+        if position.block and height >= index.base:
             there = index.block_at(height) or b""
             if not there.startswith(position.block):
                 named, found = position.block.hex()[:16], there.hex()[:16]
