@@ -56,6 +56,7 @@ class VenueTimes:
 
 def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, ...]:
     """One line for each venue, over the first outcomes above height ``after``."""
+    past.require_state(after)
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     since_entry: defaultdict[str, list[int]] = defaultdict(list)
     since_due: defaultdict[str, list[int]] = defaultdict(list)

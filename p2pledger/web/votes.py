@@ -90,7 +90,7 @@ def votes_of(look: Look, header: Header) -> tuple[VoteLine, ...]:
 
 def activity(look: Look, limit: Limit = 200) -> Activity:
     """What each validator did in the latest blocks, and the delay from each of them to this node."""
-    heights = range(max(1, look.height - limit + 1), look.height + 1)
+    heights = range(max(look.past.first_height, look.height - limit + 1), look.height + 1)
     proposed, signed, finalisations = Counter[str](), Counter[str](), 0
     delays_ms: defaultdict[str, list[int]] = defaultdict(list)
     finality_ms = []

@@ -175,6 +175,8 @@ async def test_of_a_block_one_gets_the_header_and_the_transactions_that_concern_
             answer = await bob.block(paid.height)
             assert Block.decode(answer.block).height == paid.height
             assert answer.codes == b""
+            with pytest.raises(RequestFailed, match="a snapshot of the whole state"):
+                await bob.snapshot_chunk(1)
             [line] = (await bob.transactions(paid.height)).lines
             assert (line.id, line.code) == (paid.id, 0)
             issued = [height for height in range(1, paid.height) if (await bob.transactions(height)).lines]

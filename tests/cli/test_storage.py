@@ -73,6 +73,7 @@ def test_the_explorer_shows_what_is_kept_and_names_the_first_height(pruned: Mark
     assert [line["change"] for line in web.get(f"parties/broker-1/events?asset={BOND}")["lines"]] == ["-77"]
     for path in ("instructions/SETTLED-1", "instructions/SHORT-1", f"blocks/{pruned.first}", "reports/fails"):
         web.get(path)
+    web.get("validators/activity")
     assert web.ask(f"/api/v1/proofs/blocks/{pruned.first}")[0].status == 200
 
 
@@ -107,24 +108,3 @@ def test_a_stopped_node_is_pruned(p2pledger: Command, tmp_path: Path) -> None:
     assert p2pledger("storage", "prune", "node-7", "--keep", 20, *place).code == 2
     assert p2pledger("storage", "prune", "node-1", "--keep", 20, *place, "--json").values["freed_bytes"] > 0
     assert "0 blocks pruned" in p2pledger("storage", "prune", "node-1", "--keep", 20, *place).data
-
-
-def test_explore(p2pledger, pruned):
-    for path, item in pruned.web.get("openapi.json")["paths"].items():
-        for k, v in dict(who="broker-1", asset=BOND, block=str(pruned.first)).items():
-            path = path.replace("{" + k + "}", v)
-        if "get" in item and "{" not in path and "live" not in path:
-            r, b = pruned.web.ask(path)
-            if r.status not in (200, 400):
-                print(path, r.status, b[60:200])
-    for w in (
-        ["statement", "broker-1"],
-        ["sql", "select count(*) from movements"],
-        ["report", "feed"],
-        ["report", "exposure"],
-        ["report", "venues"],
-        ["audit", "check"],
-    ):
-        d = p2pledger(*w, "-d", pruned.cluster.directory)
-        print(w, d.code, d.talk)
-    assert 0

@@ -84,7 +84,7 @@ def entries_of(
     index: Index, account: bytes, *, limit: int = 1_000_000
 ) -> list[tuple[int, MovementEntry | DealingEntry]]:
     """(height, entry) of all that happened to an account, read in pages of ``limit``."""
-    found, height, skip = [], 0, 0
+    found, height, skip = [], index.base + 1, 0
     while page := list(index.entries(account, height, skip, limit)):
         for block in page:
             for _, _, kind, *fields in block.entries:
