@@ -26,11 +26,11 @@ class PeerSession:
     has_spoken: bool = False
     """Whether it has claimed anything yet."""
     allowance: Allowance = field(default_factory=Allowance)
+    _known: dict[bytes, None] = field(default_factory=dict)
     first_height: int = 1
     """The oldest block that it keeps, as far as it has said."""
     questions: set[int] = field(default_factory=set)
     """The request numbers of queries that it has not answered yet."""
-    _known: dict[bytes, None] = field(default_factory=dict)
 
     @property
     def key(self) -> bytes:
