@@ -50,6 +50,11 @@ LATER_FORMS: dict[int, tuple[int, tuple[Shape, ...]]] = {
         ("bytes", 16, 16),
         ("bytes", 32, 32),
     )),
+    25: (4, (
+        ("bytes", 32, 32),
+        ("number", 0, 18446744073709551615),
+        ("number", 1, 86400000),
+    )),
     26: (4, (
         ("bytes", 32, 32),
         ("list", 0, 8, True, ("bytes", 32, 32)),

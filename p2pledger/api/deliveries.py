@@ -28,10 +28,12 @@ from p2pledger.api.outcomes import Outcome
 from p2pledger.api.past import from_blocks, judged
 from p2pledger.api.submissions import Submissions, groups_of
 from p2pledger.network.transport import Session
+from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.field_types import Account
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.transactions import Operation, SignedTransaction, Transaction
 
@@ -48,6 +50,9 @@ _TOLD_WITHIN_S: Final = 10.0
 _ON_ITS_WAY: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)
 """Answers after which the node will tell what became of a transaction."""
 _LATER: Final = (Reason.BUSY, Reason.NOT_READY)
+_PARAMETERS: Final = 0
+_BEFORE_FEE: Final = list(Parameters.__dataclass_fields__).index("least_fee").to_bytes(2, "big")
+"""The table of the parameters, and the key before that of the fee. Unlike a view, nodes of all versions have rows."""
 
 
 class NotFinalInTime(TimedOut, InvalidInput):
@@ -116,6 +121,15 @@ class Deliveries(Submissions):
     def _valid_heights(self) -> int:
         return min(_VALID_HEIGHTS, self._genesis.parameters.replay_window)
 
+    async def least_fee(self) -> int:
+        """The fee of one operation that is in force, in native money."""
+        if not self._genesis.issued and not self._genesis.parameters.block_reward:
+            return 0  # Without native money no fee can be voted.
+        for _, row in (await self.rows(_PARAMETERS, after=_BEFORE_FEE, limit=1)).lines:
+            values = decode(row, limit_bytes=len(row), what="parameter")
+            return Fields(values, what="parameter", count=2, version=1).integer("least_fee")
+        raise self._broken("the node knows no fee")
+
     @checked
     async def draft(
         self,
@@ -128,7 +142,7 @@ class Deliveries(Submissions):
     ) -> Transaction:
         """An unsigned transaction of these operations, all or nothing, valid for the next ``valid_heights``.
 
-        ``payer`` is the account that pays the fee: the network's least, if ``max_fee`` does not allow another. Without
+        ``payer`` is the account that pays the fee: the one in force, if ``max_fee`` does not allow another. Without
         a ``salt`` of 16 bytes the transaction gets a fresh one.
         """
         readable(operations)
@@ -139,7 +153,7 @@ class Deliveries(Submissions):
             salt or os.urandom(16),
             payer,
             tuple(operations),
-            parameters.least_fee * len(operations) if max_fee is None else max_fee,
+            await self.least_fee() * len(operations) if max_fee is None else max_fee,
         )
 
     @checked
@@ -293,4 +307,7 @@ class Deliveries(Submissions):
         with trio.move_on_after(_TOLD_WITHIN_S):
             await self._told(told_later, told)
             for identifier, outcome in told.items():
-                found[identifier] = await judged(self, outcome, transactions[identifier])
+                if outcome.code == Reason.BLOCK_FULL:  # That left no trace, and is handed in again.
+                    self._outcomes.pop(identifier, None)
+                else:
+                    found[identifier] = await judged(self, outcome, transactions[identifier])

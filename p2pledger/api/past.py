@@ -22,7 +22,7 @@ from p2pledger.primitives.transactions import SignedTransaction
 
 __all__ = ["from_blocks", "from_index", "judged", "outcomes_in"]
 
-_UNREMEMBERED: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE)
+_UNREMEMBERED: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
 """Codes in a block that say nothing of what became of the transaction elsewhere."""
 _MAX_LOOKUPS: Final = 4_096
 _INDEX_WITHIN_S: Final = 5.0

@@ -32,6 +32,7 @@ from p2pledger.primitives.answers import (
     TransactionsAnswer,
     ViewAnswer,
 )
+from p2pledger.primitives.capacity import Capacity
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.credit_statements import MOST_CHECKS, ChecksAnswer, Limits
 from p2pledger.primitives.evidence_statements import EvidenceList
@@ -264,6 +265,10 @@ class Questions(Connection):
         async with self._viewing:
             answer = await self._reply(ViewAnswer, "view", name, arguments)
         return Viewed(answer.height, answer.state_root, unpack(kind, answer.statement))
+
+    async def capacity(self) -> Viewed[Capacity]:
+        """What a block may hold, the parameters that a vote may change, and the state of elastic capacity."""
+        return await self.view(Capacity, "capacity")
 
     @checked
     async def positions(self, subject: Account) -> Viewed[Positions]:

@@ -12,6 +12,7 @@ from p2pledger.cli import (
     audit_rules,
     auditing,
     bench,
+    capacity,
     certificate,
     cluster,
     contract,
@@ -154,6 +155,7 @@ app.add_typer(recovery.app, name="recovery", rich_help_panel=Heading.GOVERN)
 app.add_typer(validators.app, name="validators", rich_help_panel=Heading.GOVERN)
 app.add_typer(rules.app, name="rules", rich_help_panel=Heading.GOVERN)
 app.add_typer(readers.app, name="readers", rich_help_panel=Heading.GOVERN)
+app.command(short_help="Show what a block may hold, and why.", rich_help_panel=Heading.GOVERN)(capacity.capacity)
 app.add_typer(stake.app, name="stake", rich_help_panel=Heading.GOVERN)
 app.command(rich_help_panel=Heading.GOVERN)(stake.delegate)
 app.command(short_help="Take a vote for a delegate back (dpos).", rich_help_panel=Heading.GOVERN)(stake.undelegate)

@@ -9,7 +9,7 @@ import typer
 
 from p2pledger.cli.measuring import NetworkOption, OutOption, Watched, folder_of, read_network, show, tell
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, say, table
+from p2pledger.cli.output import command, emit, listing, say, table
 
 if TYPE_CHECKING:
     from p2pledger.bench.coupon import Phase
@@ -432,6 +432,48 @@ def bench_rerun(
     with Watched() as watched:
         results = run_again(before, folder_of(before.kind, out), watched)
     show(results, as_json)
+
+
+@app.command("surge")
+@command
+def bench_surge(
+    block_bytes: Annotated[
+        int, typer.Option("--block-bytes", min=16_384, max=1_048_576, help="The capacity before the vote.")
+    ] = 65_536,
+    seconds: Annotated[float, typer.Option("--seconds", help="How long the load lasts.")] = 30.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Overload four validators, and vote for four times the capacity. Exit code 1 if a trade did not settle.
+
+    \b
+    Example: p2pledger bench surge --seconds 20
+    """
+    from dataclasses import asdict
+
+    import trio
+
+    from p2pledger.bench.surge import measure
+
+    surge = trio.run(measure, block_bytes, seconds, say)
+    if as_json:
+        emit("p2pledger.bench.surge/1", asdict(surge))
+    else:
+        print(
+            listing(
+                surge.phases,
+                ("phase", lambda phase: phase.what),
+                (">block bytes", lambda phase: f"{phase.block_bytes:,}"),
+                (">seconds", lambda phase: f"{phase.seconds:.1f}"),
+                (">trades/s", lambda phase: f"{phase.trades_per_s:,.0f}"),
+                (">most in a block", lambda phase: f"{phase.fullest_block:,}"),
+                (">queue at its end", lambda phase: f"{phase.queue:,}"),
+                (">p50 ms", lambda phase: f"{phase.p50_ms:,}"),
+                (">p99 ms", lambda phase: f"{phase.p99_ms:,}"),
+            )
+        )
+        print(f"{surge.committed:,} of {surge.submitted:,} trades settled; the vote took {surge.vote_s:.1f} s")
+    if surge.committed < surge.submitted:
+        raise SystemExit(1)
 
 
 @app.command("compare")

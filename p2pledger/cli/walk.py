@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from p2pledger import core
 from p2pledger.consensus.engine import BlockRef
+from p2pledger.ledger.capacity import block_limits
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.rules_in_force import may_follow
@@ -30,6 +31,7 @@ from p2pledger.primitives.hashing import SEAL_TAG
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.validators import Validators
 from p2pledger.primitives.votes import Certificate, VoteKind
+from p2pledger.primitives.work import COSTS
 from p2pledger.server.anchor import check_blocks, final_block, proved_state
 from p2pledger.server.config import SNAPSHOTS_FOLDER
 from p2pledger.storage.snapshots import Snapshots
@@ -101,6 +103,9 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
                 if checked.rules_version > block.header.protocol_version:
                     raise PeerFault(f"the rules of its batch {digest.hex()} are not in force", code="bad_batch")
                 columns.append(checked)
+            size_bytes, works = sum(len(each.data) for each in columns), (sum(each.work(COSTS)) for each in columns)
+            if why := block_limits(outcome.version).exceeded_by(len(columns), size_bytes, works):
+                raise PeerFault(f"it exceeds the capacity in force: {why}", code="bad_block")
             certificate = None
             if stored.certificate is not None:
                 certificate = Certificate.decode(stored.certificate.data)

@@ -499,8 +499,9 @@ class Cluster:
         async with self.connect() as client:
             height = (await client.status()).final_height
             valid_until = height + self.genesis.parameters.replay_window // 2
+            fee = await client.least_fee()
             for transactions in (
-                define_transactions(self.consortium, plans, valid_until=valid_until),
-                issue_transactions(self.consortium, holdings, valid_until=valid_until),
+                define_transactions(self.consortium, plans, valid_until=valid_until, fee=fee),
+                issue_transactions(self.consortium, holdings, valid_until=valid_until, fee=fee),
             ):
                 await carry_out(client, transactions, "the ledger could not be opened", timeout_s=timeout_s)

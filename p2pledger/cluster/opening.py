@@ -77,7 +77,9 @@ def sample_holdings(consortium: Consortium) -> dict[tuple[str, str], int]:
     }
 
 
-def define_transactions(consortium: Consortium, plans: Iterable[AssetPlan], *, valid_until: int) -> list[bytes]:
+def define_transactions(
+    consortium: Consortium, plans: Iterable[AssetPlan], *, valid_until: int, fee: int | None = None
+) -> list[bytes]:
     """Signed transactions that define the assets. They come before those that issue units."""
     listed = list(plans)
     issuers = issuers_of(consortium, [plan.asset for plan in listed])
@@ -97,11 +99,12 @@ def define_transactions(consortium: Consortium, plans: Iterable[AssetPlan], *, v
             for plan in listed
         ),
         valid_until,
+        fee,
     )
 
 
 def issue_transactions(
-    consortium: Consortium, holdings: Mapping[tuple[str, str], int], *, valid_until: int
+    consortium: Consortium, holdings: Mapping[tuple[str, str], int], *, valid_until: int, fee: int | None = None
 ) -> list[bytes]:
     """Signed transactions that issue these units: (asset, member) -> units. Of an instrument that several registers
     keep, all its assets must be among them."""
@@ -113,6 +116,7 @@ def issue_transactions(
             for (asset, member), units in holdings.items()
         ),
         valid_until,
+        fee,
     )
 
 
@@ -167,7 +171,7 @@ def keeper_of(consortium: Consortium, asset: str) -> str:
 
 
 def _signed(
-    consortium: Consortium, operations: Iterable[tuple[tuple[str, ...], Operation]], valid_until: int
+    consortium: Consortium, operations: Iterable[tuple[tuple[str, ...], Operation]], valid_until: int, fee: int | None
 ) -> list[bytes]:
     """The operations with those who must sign them; who signs alike shares transactions."""
     by_signers: dict[tuple[str, ...], list[Operation]] = {}
@@ -176,14 +180,21 @@ def _signed(
     return [
         transaction
         for signers, items in by_signers.items()
-        for transaction in _transactions(consortium, items, signers, valid_until)
+        for transaction in _transactions(consortium, items, signers, valid_until, fee)
     ]
 
 
 def _transactions(
-    consortium: Consortium, operations: Sequence[Operation], signers: Sequence[str], valid_until: int
+    consortium: Consortium,
+    operations: Sequence[Operation],
+    signers: Sequence[str],
+    valid_until: int,
+    fee: int | None = None,
 ) -> Iterator[bytes]:
-    """As few transactions as hold these operations, signed by those members; the first pays."""
+    """As few transactions as hold these operations, signed by those members; the first pays.
+
+    ``fee``: that of one operation, if it is not the one of the genesis.
+    """
     parameters = consortium.genesis.parameters
     most = min(parameters.max_operations, parameters.max_transaction_bytes // _OPERATION_BYTES)
     for part in _chunks(operations, most):
@@ -195,7 +206,7 @@ def _transactions(
             salt,
             consortium.account(signers[0]),
             tuple(part),
-            parameters.least_fee * len(part),
+            (parameters.least_fee if fee is None else fee) * len(part),
         )
         yield transaction.sign([consortium.keypair(signer) for signer in signers])
 

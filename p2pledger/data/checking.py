@@ -17,6 +17,7 @@ from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.parameters import MOST_BLOCK_BATCHES
 from p2pledger.primitives.records import BatchRecord, BlockRecord, CertificateRecord, FinalRecord, Record
 from p2pledger.primitives.votes import Certificate
 from p2pledger.server.config import INDEX_FOLDER, ServerConfig
@@ -70,7 +71,7 @@ def _fill(store: Store, genesis: Genesis, records: Iterable[tuple[str, bytes]]) 
     last, batches, group = genesis.block, list[bytes](), list[Record]()
     for kind, data in records:
         broken = PeerFault(f"the table ledger is broken after height {last.height}", code="broken_chain")
-        if kind == "batch" and len(batches) < genesis.parameters.max_block_batches:
+        if kind == "batch" and len(batches) < MOST_BLOCK_BATCHES:
             batches.append(data)
         elif kind == "block":
             block = Block.decode(data)

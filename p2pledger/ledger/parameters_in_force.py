@@ -23,7 +23,7 @@ from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import ParameterRow, Table, parameter_key
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import account_named, account_of_key
 from p2pledger.primitives.parameters import MOST_BLOCK_BATCHES, Parameters
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.work import DUE_WORK, LEAST_BLOCK_WORK
@@ -47,7 +47,7 @@ class CapacityTerms:
     block_work: int = 0
     """The work that the transactions of one block may cost (``primitives/work.py``); 0 = work is not counted."""
     elastic: int = 0
-    """1 = ``block_bytes`` follows what validators attest."""
+    """1 = ``block_bytes`` follows what validators attest (``elastic.py``)."""
     elastic_min_bytes: int = 0
     elastic_max_bytes: int = 0
     elastic_step_bytes: int = 0
@@ -68,6 +68,8 @@ KEYS: Final[Mapping[str, bytes]] = MappingProxyType(
 )
 """Name of a parameter -> its key in table PARAMETERS."""
 
+_VOTED_SINCE: Final = 4
+"""The first rules version under which parameters can change."""
 _MOST_BLOCK_BYTES: Final = 64 * 1_048_576
 _BYTES_PER_MS: Final = 49_152
 """Bytes of plain trades that the core executes in a millisecond, over a million accounts."""
@@ -112,8 +114,10 @@ def capacity_terms(state: Readable) -> CapacityTerms:
     return _decoded(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))[1]
 
 
-def spec_in_force(spec: Chainspec, state: Readable) -> Chainspec:
+def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chainspec:
     """The chainspec of a genesis, with the parameters that govern the block above this state."""
+    if rules_version < _VOTED_SINCE:
+        return spec
     return replace(spec, parameters=parameters_in_force(state))
 
 
@@ -214,7 +218,12 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
 
 
 def _voters_can_pay(books: Books, place: BlockContext, fee: int) -> bool:
-    """Whether the members behind a quorum of the seats have the native money."""
+    """Whether the voters of a quorum have the native money: for each seat its member, or else its node key."""
     validators = books.validators_in_force(place.spec.epoch_of(place.height))
-    able = [seat for seat in validators.members if books.native(account_named(seat.name)) >= _OPERATIONS_AFFORDED * fee]
-    return sum(seat.weight for seat in able) >= validators.quorum
+    able = 0
+    for seat in validators.members:
+        member = account_named(seat.name)
+        voter = account_of_key(seat.key) if books.account(member) is None else member
+        if books.native(voter) >= _OPERATIONS_AFFORDED * fee:
+            able += seat.weight
+    return able >= validators.quorum

@@ -155,7 +155,7 @@ def registers(version: Readable) -> Iterator[tuple[bytes, Register]]:
 def parameters_of(version: Readable) -> Parameters:
     """The parameters as they stand in the state; a parameter that is missing there is a broken state."""
     values = []
-    for number in range(1, len(version.scan(Table.PARAMETERS)) + 1):
+    for number in range(1, len(Parameters.__dataclass_fields__) + 1):
         row = version.get(Table.PARAMETERS, parameter_key(number))
         assert row is not None, f"the state is broken: parameter {number} is missing"
         values.append(ParameterRow.decode(row).value)

@@ -125,6 +125,7 @@ class Table(IntEnum):
     CREDIT = 51, 81
     FAILS = 52, 81
     GOVERNANCE = 53, 81
+    CAPACITY = 54, 81
     DRAFTS = 55, 81
     RECOVERY = 56, 81
 

@@ -20,7 +20,8 @@ a transaction that it cannot decide, or that a rule of the market refuses; that 
 tree, and the core resumes behind it. It settles what is due in the same way. The result is that of strict order,
 transaction after transaction, which ``execute_block_in_python`` shows to the tests.
 
-By which rules a block is executed its header says (``rules_in_force.py``).
+By which rules a block is executed its header says (``rules_in_force.py``); by which parameters, the state after its
+parent (``parameters_in_force.py``). What is refused for want of capacity says ``capacity.py``.
 
 Nothing here reads a clock: header and chainspec are arguments. A parent version is only read; a failure in the middle
 (there is none that a block could cause, if its engine found the header in order) drops the branch and leaves the parent
@@ -37,17 +38,21 @@ from typing import Final
 from p2pledger import core
 from p2pledger.ledger import elections
 from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.capacity import DueBudget
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.elastic import count_block
 from p2pledger.ledger.market.conditions.membership import require_may_sign
 from p2pledger.ledger.market.dealings.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.dealings.drafts import signed_before
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.operations import RULES
+from p2pledger.ledger.parameters_in_force import capacity_terms, spec_in_force
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.ledger.rules_in_force import require_known
 from p2pledger.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.capacity import AttestLatency
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
@@ -56,11 +61,13 @@ from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.rules import FIRST_RULES
-from p2pledger.primitives.transactions import SignedTransaction
+from p2pledger.primitives.transactions import Report, SignedTransaction, Transaction
+from p2pledger.primitives.work import COSTS
 
 __all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", "reward_at", "simulate"]
 
 
+_BLOCK_FULL: Final = Reason.BLOCK_FULL.to_bytes(2, "big") + WHOLE_TRANSACTION.to_bytes(2, "big")
 _NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
 _NOTHING_TOLD: Final[Mapping[int, tuple[object, ...]]] = MappingProxyType({})
 
@@ -154,6 +161,7 @@ def _execute(
     parent: core.Version, batches: Sequence[core.Columns], header: Header, spec: Chainspec, *, in_bulk: bool
 ) -> Outcome:
     require_known(header.protocol_version, header.height)
+    spec, most_work = spec_in_force(spec, parent, header.protocol_version), capacity_terms(parent).block_work
     place = BlockContext(header.height, header.time_ms, spec, header.protocol_version)
     parameters = spec.parameters
     window, least_fee, limit_bytes = parameters.replay_window, parameters.least_fee, parameters.max_transaction_bytes
@@ -167,10 +175,17 @@ def _execute(
         told: dict[int, tuple[object, ...]] = {}
         dealings: list[tuple[int, bytes, bytes]] = []
         done = 0
-        fees = 0
+        fees = block_work = 0
+        budget = DueBudget(parameters.due_per_block - due.cost) if most_work else None
         for columns in batches:
             codes = bytearray(4 * columns.count)
             at = 0
+            if most_work:
+                work = sum(columns.work(COSTS))
+                if work > most_work:
+                    codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count
+                else:
+                    block_work += work
             while at < columns.count:
                 if in_bulk:
                     at = branch.execute_plain(columns, at, place.height, window, least_fee, codes, place.time_ms)
@@ -182,7 +197,7 @@ def _execute(
                     signed = SignedTransaction.decode(
                         columns.transaction(at), limit_bytes=limit_bytes, known_id=known_id
                     )
-                    receipt, books, paid, rule = _execute_one(branch, signed, place)
+                    receipt, books, paid, rule = _execute_one(branch, signed, place, budget)
                     if books is not None:
                         books.post(branch)
                     told[done + at] = () if books is None else tuple(books.told)
@@ -195,6 +210,7 @@ def _execute(
             all_codes.append(bytes(codes))
             done += columns.count
         _pay_proposer(branch, header, parameters, fees + branch.fees_taken)
+        count_block(parent, branch, place, sum(len(columns.data) for columns in batches), block_work)
         version = branch.commit()
     ids = b"".join([columns.ids for columns in batches])
     joined = b"".join(all_codes)
@@ -245,19 +261,21 @@ def simulate(
     """
     if not isinstance(signed, SignedTransaction):
         signed = SignedTransaction.decode(signed, limit_bytes=spec.parameters.max_transaction_bytes)
-    place = BlockContext(height, time_ms, spec, rules_version)
+    place = BlockContext(height, time_ms, spec_in_force(spec, version, rules_version), rules_version)
+    # Sooner or later a block has some left for it.
+    budget = DueBudget(place.spec.parameters.due_per_block) if capacity_terms(version).block_work else None
     due_ms = next_due_ms(version)
     if due_ms is None or due_ms > time_ms:
-        receipt, _, _, rule = _execute_one(version, signed, place)
+        receipt, _, _, rule = _execute_one(version, signed, place, budget)
     else:
         with version.branch() as branch:
             run_due(branch, place)
-            receipt, _, _, rule = _execute_one(branch, signed, place)
+            receipt, _, _, rule = _execute_one(branch, signed, place, budget)
     return Simulation(receipt, height, time_ms, version.generation, version.root(), rule)
 
 
 def _execute_one(
-    state: Readable, signed: SignedTransaction, place: BlockContext
+    state: Readable, signed: SignedTransaction, place: BlockContext, budget: DueBudget | None
 ) -> tuple[Receipt, Books | None, int, str]:
     """The rules for one transaction: its receipt; books of what it changes, or None where it leaves no trace; its fee;
     and the name of the rule that refuses it, where one is named.
@@ -285,7 +303,9 @@ def _execute_one(
     # Rule 3: the fee that the payer allows.
     fee = parameters.least_fee * len(transaction.operations)
     if fee > transaction.max_fee:
-        return refused(Reason.FEE_TOO_LOW)
+        if not _is_duty(state, transaction, place):
+            return refused(Reason.FEE_TOO_LOW)
+        fee = 0
 
     # Rule 4: authority, on the state before the transaction: nothing has been written into these books yet.
     books = Books(state)
@@ -301,13 +321,24 @@ def _execute_one(
     # Rule 6: all or nothing, but for the fee. Whatever comes of it, it is remembered until it expires.
     if fee:
         books.put_native(transaction.fee_payer, money - fee)
-    reason, at, rule = _execute_operations(books, signed, place)
+    reason, at, rule = _execute_operations(books, signed, place, budget)
+    if reason is Reason.BLOCK_FULL:
+        return refused(reason, at)
     if reason is not Reason.OK:
         books = Books(state)
         if fee:
             books.put_native(transaction.fee_payer, money - fee)
     books.write(Table.REPLAY, remembered, ReplayRow(place.height, int(reason), at, rule).encode())
     return Receipt(signed.id, int(reason), at), books, fee, rule
+
+
+def _is_duty(state: Readable, transaction: Transaction, place: BlockContext) -> bool:
+    """Whether a validator's node attests or reports. No fee may silence it, and its key may have no money."""
+    first, *others = transaction.operations
+    if place.rules_version < AttestLatency.rules_version or others or not isinstance(first, AttestLatency | Report):
+        return False
+    seats = Books(state).validators_in_force(place.spec.epoch_of(place.height)).members
+    return any(account_of_key(seat.key) == transaction.fee_payer for seat in seats)
 
 
 def _judge_authority(books: Books, signed: SignedTransaction) -> tuple[Reason, int, str]:
@@ -335,10 +366,15 @@ def _require_authority(books: Books, account: bytes, signers: Sequence[bytes]) -
         raise Refused(Reason.UNAUTHORISED)
 
 
-def _execute_operations(books: Books, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
+def _execute_operations(
+    books: Books, signed: SignedTransaction, place: BlockContext, budget: DueBudget | None
+) -> tuple[Reason, int, str]:
     """The operations in order, into the books, up to the first that fails."""
+    taken = 0
     for index, operation in enumerate(signed.transaction.operations):
         try:
+            if budget is not None:
+                taken = budget.take(books, operation, taken)
             RULES[type(operation)].execute(books, operation, place)
         except Refused as refusal:
             return refusal.reason, index, refusal.rule

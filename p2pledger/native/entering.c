@@ -341,7 +341,8 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         (row.has_pair && !p2l_instruction_read(journal->state, row.pair, &follower)) ||
         p2l_affirmation_read(journal->state, row.id, operation->account, &said) != 1 || row.processing != ACCEPTED ||
         row.settlement == SETTLED || row.irrevocable.height != 0 || row.irrevocable.time_ms != 0 ||
-        row.due_kind == DUE_CYCLE || memcmp(operation->legs_digest, row.legs_digest, 32) != 0)
+        row.due_kind == DUE_CYCLE || memcmp(operation->legs_digest, row.legs_digest, 32) != 0 ||
+        row.leg_count > P2L_LEGS_MAX /* its legs are charged to the block, in Python */)
         return 0;
     if (said.affirmed)
         return 1;

@@ -74,6 +74,13 @@ static const struct field FORM_24[] = {
     {FIELD_BYTES, 0, 32, 32},
 };
 
+/* attest_latency */
+static const struct field FORM_25[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 86400000},
+};
+
 /* set_recovery */
 static const struct field FORM_26[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -590,6 +597,7 @@ static const struct later_form LATER_FORMS[] = {
     [22] = {4, {FORM_22, 4}},
     [23] = {4, {FORM_23, 4}},
     [24] = {4, {FORM_24, 4}},
+    [25] = {4, {FORM_25, 3}},
     [26] = {4, {FORM_26, 5}},
     [27] = {4, {FORM_27, 4}},
     [28] = {4, {FORM_28, 6}},

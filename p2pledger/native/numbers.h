@@ -71,6 +71,7 @@ enum {
     CREDIT = 51,
     FAILS = 52,
     GOVERNANCE = 53,
+    CAPACITY = 54,
     DRAFTS = 55,
     RECOVERY = 56,
 };

@@ -18,6 +18,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG
 from p2pledger.primitives.parameters import Parameters, limits_of
 from p2pledger.primitives.rules import FIRST_RULES
+from p2pledger.primitives.work import COSTS
 
 __all__ = [
     "BadBatch",
@@ -58,6 +59,13 @@ class HeldBatch:
     received_ms: int
     received_height: int
     segments: tuple[Segment, ...] = ()
+    _work: int = field(default=0, init=False, repr=False, compare=False)
+
+    @property
+    def work(self) -> int:
+        """What it may cost to execute; counted when it is first asked for."""
+        self._work = self._work or sum(self.columns.work(COSTS))
+        return self._work
 
     @property
     def digest(self) -> bytes:

@@ -32,6 +32,9 @@ class Entry:
     outcome: Outcome | None = None
     due_height: int = -1
     """The height of the newest block on its chain that did due work; -1 if none above the start did."""
+    seen_ms: int = 0
+    executed_ms: int = 0
+    """When this node first had to do with the block, and when it had executed it."""
     id: bytes = field(init=False)
     """The block's: the walks over the tree ask for it at every step."""
     digests: frozenset[bytes] = field(init=False)

@@ -38,6 +38,7 @@ from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.validators import Validators
 from p2pledger.primitives.votes import Certificate
 
@@ -129,6 +130,10 @@ class Family(Protocol):
 
     def change_waits(self, entry: Entry) -> bool:
         """Whether, after this block, other validators are to serve from a later epoch on: it has to be reached."""
+        ...
+
+    def adopt(self, parameters: Parameters) -> None:
+        """Keep the pace that the parameters of the final state set."""
         ...
 
     def roots_wait(self) -> bool:

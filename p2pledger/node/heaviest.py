@@ -32,6 +32,7 @@ from p2pledger.node.family import Family, Home
 from p2pledger.node.standing import Standings
 from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.votes import Certificate
 
 __all__ = ["Heaviest"]
@@ -91,6 +92,9 @@ class Heaviest(Family):
 
     def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
         return asked_ms
+
+    def adopt(self, parameters: Parameters) -> None:
+        """Slots never change."""
 
     def change_waits(self, entry: Entry) -> bool:
         return False

@@ -21,18 +21,21 @@ from itertools import islice
 from typing import Final
 
 from p2pledger import core
+from p2pledger.ledger.capacity import BlockLimits, block_limits
 from p2pledger.ledger.queries import remembered
 from p2pledger.node.archive import Recovery
 from p2pledger.node.batches import (
     BadBatch,
     BatchPool,
     HeldBatch,
+    Segment,
     check_batches,
     likely_digest,
     limits_of,
     signed_columns,
 )
 from p2pledger.node.chain import Entry
+from p2pledger.node.cutting import cut
 from p2pledger.node.desk import Desk
 from p2pledger.node.effects import Admitted, Persist, Stage, StreamBatch, WantBatches
 from p2pledger.node.family import Family, Home
@@ -41,8 +44,10 @@ from p2pledger.node.mempool import Candidate, Checked, check_transactions
 from p2pledger.node.retention import retention_of
 from p2pledger.node.room import Backlog
 from p2pledger.primitives.blocks import sign_batch
+from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.records import BatchRecord, ForgetRecord
+from p2pledger.primitives.work import COSTS
 
 __all__ = ["Intake"]
 
@@ -85,6 +90,7 @@ class Intake:
         self._out = home.out
         self._chain = home.chain
         self._parameters = home.genesis.parameters
+        self._limits = block_limits(home.final_version)
         self._network_id = home.genesis.network_id
         self._own_key = home.keypair.public_key
         self._makers = Makers(home.genesis, home.epochs)
@@ -117,6 +123,11 @@ class Intake:
     def start(self) -> None:
         """Sequences only name batches of one maker; the clock makes them grow over restarts without a disk."""
         self._sequence = self._out.now_ms
+
+    def adopt(self, parameters: Parameters, limits: BlockLimits) -> None:
+        """Goes by those of the final state. What a batch is judged by is the same in all of them."""
+        self._parameters = self.pool.parameters = parameters
+        self._limits = limits
 
     # --- clocks ---------------------------------------------------------------------------------------------------
 
@@ -195,10 +206,10 @@ class Intake:
         if handed_in is None:
             return
         network_id, parameters, transactions = self._network_id, self._parameters, handed_in.transactions
-        rules_version = self._rules_version
+        rules_version, most_work = self._rules_version, self._limits.batch_work
 
         def run() -> Checked:
-            return check_transactions(transactions, network_id, parameters, rules_version)
+            return check_transactions(transactions, network_id, parameters, rules_version, most_work)
 
         def done(checked: Checked) -> None:
             self._out.extend(self.desk.admit(handed_in, checked, self._chain.root, self._out.now_ms))
@@ -268,19 +279,27 @@ class Intake:
             if not due and (self.desk.is_checking or self._is_too_early() or self._own_batch_waits()):
                 break
             transactions, segments = mempool.take_batch(now_ms)
-            self._sequence += 1
-            epoch = self._family.validators.epoch
-            batch = core.encode_batch(self._network_id, self._own_key, epoch, self._sequence, transactions)
-            data = sign_batch(batch, self._home.keypair)
-            columns = core.scan_batch(data, self._network_id, limits_of(self._parameters))
-            held = HeldBatch(data, columns, now_ms, self._home.final_height, segments)
-            self._out.mark(Stage.MADE, held.digest, len(data))
-            self._out.put(StreamBatch(held.digest, data))
-            self._hold(held)
-            self._own_open.add(held.digest)
+            if self._limits.work:
+                columns, _ = core.scan_transactions(transactions, self._network_id, limits_of(self._parameters))
+                for piece in cut(transactions, segments, columns.work(COSTS), self._limits):
+                    self._make_batch(*piece)
+            else:
+                self._make_batch(transactions, segments)
             oldest_ms = mempool.oldest_ms
             closed = True
         return closed
+
+    def _make_batch(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> None:
+        self._sequence += 1
+        epoch = self._family.validators.epoch
+        batch = core.encode_batch(self._network_id, self._own_key, epoch, self._sequence, transactions)
+        data = sign_batch(batch, self._home.keypair)
+        columns = core.scan_batch(data, self._network_id, limits_of(self._parameters))
+        held = HeldBatch(data, columns, self._out.now_ms, self._home.final_height, segments)
+        self._out.mark(Stage.MADE, held.digest, len(data))
+        self._out.put(StreamBatch(held.digest, data))
+        self._hold(held)
+        self._own_open.add(held.digest)
 
     def _is_too_early(self) -> bool:
         wanted_ms = self._family.batch_wanted_ms

@@ -19,6 +19,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.rules import NEWEST_RULES
+from p2pledger.primitives.work import COSTS
 
 __all__ = ["CAPACITY_BYTES", "Candidate", "Checked", "Mempool", "check_transactions"]
 
@@ -93,11 +94,15 @@ class Checked(Sequence[Candidate | Reason]):
 
 
 def check_transactions(
-    transactions: tuple[bytes, ...], network_id: bytes, parameters: Parameters, rules_version: int = NEWEST_RULES
+    transactions: tuple[bytes, ...],
+    network_id: bytes,
+    parameters: Parameters,
+    rules_version: int = NEWEST_RULES,
+    most_work: int = 0,
 ) -> Checked:
     """Each transaction alone: a candidate, or why it is refused. Pure; microseconds a signature when compiled.
 
-    ``rules_version``: that of the block that comes next."""
+    ``rules_version``: that of the block that comes next. ``most_work``: what a block executes; 0 for no limit."""
     columns, refused = core.scan_transactions(transactions, network_id, limits_of(parameters))
     verdict = core.verify_columns(columns)
     reasons = {index: _CODES.get(code, Reason.MALFORMED) for index, code in refused}
@@ -107,6 +112,8 @@ def check_transactions(
     if columns.rules_version > rules_version:
         early = [row for row in range(columns.count) if columns.rules_version_of(row) > rules_version]
         reasons.update((rows[row], Reason.NOT_IN_FORCE) for row in early)
+    if most_work and max(works := columns.work(COSTS), default=0) > most_work:
+        reasons.update((rows[row], Reason.TOO_LARGE) for row, work in enumerate(works) if work > most_work)
     if not verdict.valid:
         bad = [rows[row] for row, flag in enumerate(verdict.flags) if not flag]
         reasons.update((index, Reason.BAD_SIGNATURE) for index in bad if index not in reasons)

@@ -29,10 +29,13 @@ from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.consensus import engine as consensus
+from p2pledger.ledger.capacity import block_limits
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.ledger.parameters_in_force import parameters_in_force
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.node.archive import Archive, Recovery
+from p2pledger.node.attester import Attester
 from p2pledger.node.chain import Entry
 from p2pledger.node.effects import Admitted, Halt, Persist, Stage
 from p2pledger.node.epochs import Epochs
@@ -51,6 +54,7 @@ from p2pledger.node.rules import Rules
 from p2pledger.node.turns import TurnRecorder
 from p2pledger.node.voting import Voting
 from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.capacity import AttestLatency
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.genesis import Genesis
@@ -121,6 +125,8 @@ class Node:
             genesis, keypair.public_key, self.chain, self.pool, archive, self.rules, self._family.builders
         )
         self._reports = Reports(genesis, keypair)
+        self._attester = Attester(genesis, keypair)
+        self._adopt_parameters()
         self._due: tuple[core.Version, int | None] | None = None
         """When the first due work of which state has to be done."""
         self._build: consensus.Build | None = None
@@ -435,6 +441,7 @@ class Node:
         block = self._proposals.build(build, parent, self.validators, self.out.now_ms, is_needed=is_needed)
         if block is not None:
             self._family.built(block)
+            self._see(self.chain.get(block.id))
         self.tell_engine(consensus.Built(build.view, block))
         return True
 
@@ -445,6 +452,7 @@ class Node:
             self._execute(entry)
 
     def _execute(self, entry: Entry) -> None:
+        self._see(entry)
         block, header = entry.block, entry.block.header
         parent = self.chain.parent(entry)
         assert parent is not None
@@ -485,6 +493,7 @@ class Node:
                 self.out.put(self._family.cannot_execute(outcome, sentence))
                 return
             self.chain.executed(entry, outcome)
+            entry.executed_ms = self.out.now_ms
             self._proposals.room.executed(size_bytes, self.out.now_ms - begun_ms)
             for item in outcome.due.dropped:
                 named = (("kind", item.kind.name.lower()), ("reference", item.reference.hex()))
@@ -539,8 +548,25 @@ class Node:
         self.out.put(Persist((*records, *turns)))
         self.transactions_final += len(outcome)
         self._intake.finalised(entry)
+        self._adopt_parameters()
+        if self._has_seat and (attestation := self._attester.finalised(entry, self.out.now_ms)):
+            self._intake.hand_in(attestation)
         if block.height % _FORGET_EVERY == 0:
             self._intake.forget()
+
+    def _adopt_parameters(self) -> None:
+        """Pace and pools go by the final state. Each block is built, judged and executed by that of its parent."""
+        self.parameters = parameters_in_force(self.final_version)
+        self._family.adopt(self.parameters)
+        self._intake.adopt(self.parameters, block_limits(self.final_version))
+
+    def _see(self, entry: Entry | None) -> None:
+        if entry is not None and not entry.seen_ms:
+            entry.seen_ms = self.out.now_ms
+
+    @property
+    def _has_seat(self) -> bool:
+        return self.validators.signer_of(self.keypair.public_key) is not None
 
     # --- the engine -----------------------------------------------------------------------------------------------
 
@@ -572,7 +598,7 @@ class Node:
                 case consensus.SetTimer(at_ms):
                     self._engine_timer_ms = at_ms
                 case consensus.Check(block):
-                    self.chain.add(block)
+                    self._see(self.chain.add(block))
                     self._proposals.ask(block, self._family.shown_by(block.id))
                 case consensus.Build():
                     self._build, self._build_asked_ms = effect, self.out.now_ms
@@ -609,7 +635,9 @@ class Node:
     def _report(self, evidence: consensus.Evidence) -> None:
         """Let the ledger know who has contradicted itself."""
         if self.takes_submissions:
-            report = self._reports.report(evidence.first, evidence.second, self.final_height)
+            is_free = self._has_seat and self.final_block.header.protocol_version >= AttestLatency.rules_version
+            fee = 0 if is_free else self.parameters.least_fee
+            report = self._reports.report(evidence.first, evidence.second, self.final_height, fee)
             if report is not None:
                 self._intake.hand_in(report)
         self.out.put(evidence)

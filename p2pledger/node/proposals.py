@@ -7,13 +7,13 @@ nobody wants it any more.
     not_admitted            who found the work has no seat in a network that is not public
     old_height              at or below the final block (where nobody votes the chain has let it go then)
     time_ahead              further in the future than clocks may differ
-    too_many_batches        more digests than a block may have
     time_not_after_parent
     foreign_state_root      the roots are not those of the parent's execution here
     foreign_rules           its rules version is not the one in force there (``rules.py``)
     batch_already_ordered   a batch stands in the ancestry already
     rules_not_in_force      a batch has an operation that its rules version does not know
-    too_large               its batches exceed the capacity of a block
+    too_many_batches, too_large, too_much_work
+                            it exceeds the capacity that the state after its parent allows
 """
 
 from __future__ import annotations
@@ -26,7 +26,9 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.consensus import engine as consensus
+from p2pledger.ledger.capacity import BlockLimits, block_limits
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.parameters_in_force import parameters_in_force
 from p2pledger.node.archive import Archive
 from p2pledger.node.batches import BatchPool
 from p2pledger.node.chain import Chain, Entry
@@ -169,8 +171,6 @@ class Proposals:
             return Verdict(block, "old_height")
         if header.time_ms > now_ms + self._parameters.max_drift_ms:
             return Verdict(block, "time_ahead")
-        if len(block.digests) > self._parameters.max_block_batches:
-            return Verdict(block, "too_many_batches")
         parent = self._chain.get(header.parent)
         if parent is None or parent.outcome is None:
             return Verdict(block, None)
@@ -185,8 +185,8 @@ class Proposals:
         return self._judge_batches(block, parent)
 
     def _judge_batches(self, block: Block, parent: Entry) -> Verdict:
-        missing = []
-        size_bytes = 0
+        assert parent.outcome is not None
+        missing, batches = [], []
         for digest in block.digests:
             held = self._pool.open.get(digest)
             if held is None:
@@ -199,13 +199,14 @@ class Proposals:
                     self._absent.add(digest)
                 missing.append(digest)
             else:
-                size_bytes += held.size_bytes
+                batches.append(held)
                 if self._chain.orders(parent, digest):
                     return Verdict(block, "batch_already_ordered")
                 if held.columns.rules_version > block.header.protocol_version:
                     return Verdict(block, "rules_not_in_force")
-        if size_bytes > self._parameters.block_bytes:
-            return Verdict(block, "too_large")
+        size_bytes, works = sum(held.size_bytes for held in batches), (held.work for held in batches)
+        if why := block_limits(parent.outcome.version).exceeded_by(len(block.digests), size_bytes, works):
+            return Verdict(block, why)
         return Verdict(block, None, tuple(missing)) if missing else Verdict(block, "")
 
     # --- own blocks -----------------------------------------------------------------------------------------------
@@ -217,7 +218,9 @@ class Proposals:
         assert parent.outcome is not None
         # What closes an epoch stands above it, and still belongs to it.
         version = self._rules.after(parent, validators.epoch if self._has_epochs else None)
-        digests = [] if build.closing else self._digests_for(parent, version)
+        limits = block_limits(parent.outcome.version)
+        self.room.resize(limits.size_bytes, parameters_in_force(parent.outcome.version).view_timeout_ms // 4)
+        digests = [] if build.closing else self._digests_for(parent, version, limits)
         if not digests and not parent.is_loaded and not is_needed:
             return None
         state_root, receipts_root = parent.outcome.roots
@@ -238,18 +241,19 @@ class Proposals:
         )
         return Block(header, tuple(digests))
 
-    def _digests_for(self, parent: Entry, version: int) -> list[bytes]:
+    def _digests_for(self, parent: Entry, version: int, limits: BlockLimits) -> list[bytes]:
         """Held batches that the parent's ancestry does not order, oldest first, within the capacity of a block.
 
         Not those with an operation that the rules of the block do not know.
         """
         ordered = self._chain.ordered(parent)
-        room = self.room.size_bytes
+        room, work = self.room.size_bytes, 0
         digests: list[bytes] = []
         for digest, held in self._pool.open.items():
             if digest in ordered or digest in self._pool.doubtful or held.columns.rules_version > version:
                 continue
-            if held.size_bytes > room or len(digests) == self._parameters.max_block_batches:
+            work += held.work if limits.work else 0
+            if held.size_bytes > room or len(digests) == limits.batches or (digests and work > limits.work):
                 break
             room -= held.size_bytes
             digests.append(digest)

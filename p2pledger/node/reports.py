@@ -24,10 +24,11 @@ class Reports:
         self._keypair = keypair
         self._reported: set[bytes] = set()
 
-    def report(self, first: bytes, second: bytes, height: int) -> Candidate | None:
+    def report(self, first: bytes, second: bytes, height: int, fee: int | None = None) -> Candidate | None:
         """The transaction for two statements that contradict each other; None if there was one before.
 
-        It needs no chance: two nodes, or one that starts again, may well report the same.
+        It needs no chance: two nodes, or one that starts again, may well report the same. ``fee``: what it offers, if
+        not that of the genesis.
         """
         name = sha256(first + second).digest()
         if name in self._reported or len(self._reported) >= _REMEMBERED:
@@ -40,6 +41,6 @@ class Reports:
             name[:16],
             account_of_key(self._keypair.public_key),
             (Report(first, second),),
-            max_fee=parameters.least_fee,
+            max_fee=parameters.least_fee if fee is None else fee,
         )
         return Candidate(body.sign([self._keypair]), body.id, body.valid_until, 1)

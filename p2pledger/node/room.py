@@ -55,6 +55,11 @@ class BlockRoom:
         self._least_bytes = least_bytes
         self._patience_ms = patience_ms
 
+    def resize(self, most_bytes: int, patience_ms: int) -> None:
+        """The parameters may have changed. A node that was not held back uses a greater capacity at once."""
+        self.size_bytes = most_bytes if self.size_bytes == self._most_bytes else min(self.size_bytes, most_bytes)
+        self._most_bytes, self._patience_ms = most_bytes, patience_ms
+
     def executed(self, size_bytes: int, took_ms: int) -> None:
         """A block with so many bytes was executed here, its wait for the processor included."""
         if took_ms > self._patience_ms:

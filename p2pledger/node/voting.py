@@ -31,6 +31,7 @@ from p2pledger.node.family import Family, Home
 from p2pledger.primitives.blocks import Block
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import Faults
+from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.votes import Certificate, VoteKind
 
 __all__ = ["Voting"]
@@ -104,6 +105,10 @@ class Voting(Family):
     def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
         """Never longer than the interval: the parent's proposer may have a clock that is ahead."""
         return min(parent.block.header.time_ms, asked_ms) + self._interval_ms
+
+    def adopt(self, parameters: Parameters) -> None:
+        self._interval_ms = parameters.block_interval_ms
+        self.engine.set_timeouts(parameters.view_timeout_ms, parameters.view_timeout_cap_ms)
 
     def roots_wait(self) -> bool:
         return self.tip.due_height >= self.tip.block.height

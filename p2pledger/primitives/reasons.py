@@ -189,6 +189,7 @@ _OF_TRANSACTIONS: Final = {
     Reason.EXPIRED: "validity of transactions",
     Reason.TOO_FAR_AHEAD: "validity of transactions",
     Reason.DUPLICATE: "replay of transactions",
+    Reason.BLOCK_FULL: "capacity of blocks",
     Reason.FEE_TOO_LOW: "fees of transactions",
     Reason.CANNOT_PAY_FEE: "fees of transactions",
 }

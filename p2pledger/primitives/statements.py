@@ -10,6 +10,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, Final, TypeVar
 
+from p2pledger.primitives.capacity import Capacity
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.credit_statements import Limits
 from p2pledger.primitives.deferred import dataclass
@@ -706,6 +707,7 @@ class Readers:
 
 Record = (
     Positions
+    | Capacity
     | Investor
     | Beneficiaries
     | InstructionStatement

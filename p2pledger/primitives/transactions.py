@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives import fields
+from p2pledger.primitives.capacity import AttestLatency
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
@@ -234,6 +235,7 @@ _KINDS: Final[tuple[type[Operation], ...]] = (
     SetValidators,
     Report,
     ActivateRules,
+    AttestLatency,
     *MARKET_OPERATIONS,
 )
 OPERATIONS: Final[dict[int, type[Operation]]] = {kind.code: kind for kind in _KINDS}

@@ -104,7 +104,7 @@ class Monitor:
         if not is_alone and not (heard and is_enough):
             return "connecting", f"it hears too few validators; missing: {', '.join(unheard)}"
         self._has_caught_up = True
-        parameters = genesis.parameters
+        parameters = node.parameters
         usual_ms = parameters.view_timeout_cap_ms
         if genesis.engine != "simplex":
             usual_ms = 4 * parameters.finality_depth * parameters.slot_ms

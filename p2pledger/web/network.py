@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
+from dataclasses import asdict
 from typing import Final
 
 from p2pledger import __version__
+from p2pledger.ledger.parameters_in_force import parameters_in_force
 from p2pledger.ledger.tables import EvidenceRow, Register, ValidatorsRow
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.web.look import Look
@@ -107,7 +109,7 @@ def status(look: Look) -> Status:
 def network(look: Look) -> NetworkAnswer:
     """What this network is: its engine, its parameters, its registers."""
     genesis = look.past.genesis
-    values = {name: getattr(genesis.parameters, name) for name in type(genesis.parameters).__dataclass_fields__}
+    values = asdict(parameters_in_force(look.read.version))
     registers = [
         RegisterLine(code.rstrip(b"\0").decode(), row.depository, row.name)
         for code, row in look.read.books.rows(Register)

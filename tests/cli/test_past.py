@@ -29,6 +29,7 @@ ASKED = {
     "tasks": ("broker-2",),
     "breaks": (),
     "fork evidence": (),
+    "capacity": (),
     "portfolio": ("broker-1",),
     "money supply": (),
     "orders list": (),

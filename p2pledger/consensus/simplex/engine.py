@@ -193,6 +193,13 @@ class Simplex(Engine):
             found.extend(self._rounds.certificates(self._view - 1))
         return tuple(found)
 
+    def set_timeouts(self, view_timeout_ms: int, view_timeout_cap_ms: int) -> None:
+        """Other timeouts, from the next step on. Validators need not change at once: safety depends on no clock."""
+        if (view_timeout_ms, view_timeout_cap_ms) != self._timeouts_ms:
+            self._timeouts_ms = view_timeout_ms, view_timeout_cap_ms
+            silent, self._pace = self._pace.silent, Pace(*self._timeouts_ms)
+            self._pace.silent = silent
+
     def succeed(self, validators: Validators, last_height: int | None) -> Simplex:
         """The engine of the next epoch, not started yet. It knows what this one kept for it.
 

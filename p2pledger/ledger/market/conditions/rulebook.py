@@ -65,6 +65,7 @@ ARTICLES: Final[tuple[Article, ...]] = (
     Article("validators keep the ledger", ("set_validators", "report", "activate_rules")),
     Article("members govern by vote", ("propose", "cast_vote", "withdraw_proposal", "decree"), fixed=True),
     Article("customers leave an expelled custodian", ("port_account", "port_holding"), fixed=True),
+    Article("validators attest their latency", ("attest_latency",), fixed=True),
     Article("parties instruct, affirm and settle trades of their own",
             ("instruct", "add_legs", "affirm", "set_hold", "cancel", "lock_instruction", "settle", "authorise_venue")),
     Article("grantors set limits, holders commit, venues reserve",

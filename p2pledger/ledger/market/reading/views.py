@@ -8,6 +8,7 @@ read what of it says ``readers.py``.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
@@ -15,6 +16,7 @@ from p2pledger.ledger.books import Readable
 from p2pledger.ledger.market.reading import (
     authority,
     breaks,
+    capacity,
     contracts,
     credit,
     directory,
@@ -36,6 +38,7 @@ from p2pledger.ledger.market.reading import (
 )
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
+from p2pledger.ledger.parameters_in_force import spec_in_force
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PART_KEY_WIDTH
 from p2pledger.primitives.codec import Fields, Value
@@ -81,6 +84,7 @@ VIEWS: Final = MappingProxyType[str, tuple[int, Callable[[Reading, Fields], Reco
         "cycle_nets": (4, netting.cycle_nets),
         "cycle_legs": (4, netting.cycle_legs),
         "losses": (2, netting.losses),
+        "capacity": (0, capacity.capacity),
         "actions": (1, income.actions),
         "income": (1, income.income),
         "repos": (2, repos.repos),
@@ -140,6 +144,7 @@ ARGUMENTS: Final = MappingProxyType[str, Form](
         "cycle_nets": (*_CYCLE, Account("party", optional=True), Blob("after", 0, 48)),
         "cycle_legs": (*_CYCLE, Switch("removed"), Blob("after", 0, 40)),
         "losses": (Text("market", 1, 16), Account("member")),
+        "capacity": (),
         "actions": (AssetName("asset"),),
         "income": (Account("party"),),
         "repos": (Account("party"), Reference("after", optional=True)),
@@ -168,6 +173,7 @@ def view(
         raise NoView("unknown_view", f"there is no view {name!r}; known are: {', '.join(VIEWS)}")
     count, respond = VIEWS[name]
     fields = Fields(arguments, what=f"view {name}", count=count)
+    place = replace(place, spec=spec_in_force(place.spec, version, place.rules_version))
     try:
         return pack(respond(Reading(version, place, reader, scope), fields))
     except NotEntitled as refusal:

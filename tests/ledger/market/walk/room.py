@@ -38,6 +38,7 @@ from p2pledger.ledger.tables import Lock as LockRow
 from p2pledger.ledger.tables import Stake as StakeRow
 from p2pledger.primitives import forms
 from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.capacity import AttestLatency
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.dates import day_text
 from p2pledger.primitives.forms import Operation, operation_name
@@ -74,7 +75,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RoleNumber, Tier
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
-from p2pledger.primitives.names import AssetKind, account_opened, asset_id, asset_text, isin_is_valid
+from p2pledger.primitives.names import AssetKind, account_of_key, account_opened, asset_id, asset_text, isin_is_valid
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.rules import ActivateRules
 from p2pledger.primitives.validators import Validator
@@ -482,6 +483,11 @@ class Room:
         seats = [Validator(key(name).public_key, 1, name) for name in names]
         who = [*NODES, "node-4", "node-5", "node-6"] if not self.one_in(4) else ["node-0"]
         return tx.SetValidators.approved(spec.network_id, epoch, seats, [key(name) for name in who])
+
+    def attest_latency(self) -> Operation:
+        name = self.pick(NODES)
+        self.signs[account_of_key(key(name).public_key)] = name
+        return AttestLatency(key(name).public_key, self.pick((0, 0, 7)), self.pick((1, 250)))
 
     def report(self) -> Operation:
         """Two votes of node-3 in one view; or of somebody who has no part in it."""

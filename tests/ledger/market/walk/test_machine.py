@@ -103,6 +103,10 @@ class Market(RuleBasedStateMachine):
         self._step(chance, 104, 115)
 
     @rule(chance=CHANCE)
+    def attest_latency(self, chance: int) -> None:
+        self._step(chance, 25, 25)
+
+    @rule(chance=CHANCE)
     def do_several_things_at_once(self, chance: int) -> None:
         self._throw(chance).operate_together()
 

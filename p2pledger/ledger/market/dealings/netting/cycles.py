@@ -23,8 +23,9 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
+from p2pledger.ledger.parameters_in_force import KEYS
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
-from p2pledger.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.ledger.tables import AssetFlag, ParameterRow, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
@@ -181,9 +182,11 @@ def rank_of(identifier: bytes, row: InstructionRow) -> bytes:
     return row.entry.height.to_bytes(8, "big") + identifier
 
 
-def piece_of(place: BlockContext) -> int:
-    """The cost after which one piece of work ends."""
-    return min(PIECE, place.spec.parameters.due_per_block)
+def piece_of(books: Books) -> int:
+    """The cost after which one piece of work ends. The core reads the same row, which a vote may have just changed."""
+    budget = books.row(ParameterRow, KEYS["due_per_block"])
+    assert budget is not None, "the state is broken: a parameter is missing"
+    return min(PIECE, budget.value)
 
 
 def effect_of(legs: Sequence[LegRow]) -> dict[bytes, int]:
@@ -217,7 +220,7 @@ class Cycle:
         row = books.row(CycleRow, CycleRow.key(self.id))
         assert row is not None, "the state is broken: a market has no cycle"
         self.row = row
-        self.cost, self.budget = 0, piece_of(place)
+        self.cost, self.budget = 0, piece_of(books)
         # Cash that is netted alone pays for trades that are final: no new use that a quarantine would forbid.
         self._cause = Cause.SETTLEMENT if market.mode is NettingMode.CASH else Cause.OWNER
         self._nets = Net.prefix(self.id)

@@ -140,7 +140,7 @@ def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Tr
 
 def advance_default(books: Books, place: BlockContext, market: MarketRow, identifier: bytes) -> int:
     """One piece of a close-out; the last one shares the cover. Returns its cost."""
-    row, budget, cost = require_default(books, identifier), piece_of(place), 0
+    row, budget, cost = require_default(books, identifier), piece_of(books), 0
     keys = [key for key, _ in islice(books.rows(Due, after=row.cursor or None), budget)]
     for key in keys:
         trade = waiting_trade(books, market, key)

@@ -1,0 +1,99 @@
+"""What one block may hold: batches, bytes and work.
+
+Work follows from a batch's bytes (``primitives/work.py``), so voters judge it before anything is executed. Two cases
+are left to execution, which refuses with ``block_full`` and leaves no trace:
+
+* A batch costs more than any block may. It is older than a vote, or its maker is faulty. It is valid, so a block may
+  order it alone, and its clients learn that nothing of it was executed.
+* An operation is *large* in a way that its bytes do not show: it goes through the many legs of an instruction, or the
+  holders of an asset. It uses what due work has left of ``due_per_block``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final
+
+from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.market.conditions.holders import MOST_COUNTED
+from p2pledger.ledger.market.dealings.instructions import InstructionRow
+from p2pledger.ledger.parameters_in_force import capacity_terms, parameters_in_force
+from p2pledger.ledger.rule import Refused
+from p2pledger.ledger.tables import Holding
+from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Affirm, Cancel, LockInstruction, Settle
+from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.work import LEGS_INCLUDED
+
+__all__ = ["BlockLimits", "DueBudget", "block_limits"]
+
+_HOLDERS_A_UNIT: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class BlockLimits:
+    """``work`` bounds a block of several batches, ``batch_work`` a batch that is executed. 0: work is not counted."""
+
+    batches: int
+    size_bytes: int
+    work: int
+    batch_work: int
+    is_elastic: bool
+
+    def exceeded_by(self, batches: int, size_bytes: int, works: Iterable[int]) -> str:
+        """Why such a block is refused; empty if it fits. ``works`` is read only where work is counted."""
+        if batches > self.batches:
+            return "too_many_batches"
+        if size_bytes > self.size_bytes:
+            return "too_large"
+        return "too_much_work" if self.work and batches > 1 and sum(works) > self.work else ""
+
+    def fullness_percent(self, size_bytes: int, work: int) -> int:
+        """By bytes or by work, whichever is nearer to its limit."""
+        return min(100, max(100 * size_bytes // self.size_bytes, 100 * work // self.work if self.work else 0))
+
+
+def block_limits(state: Readable) -> BlockLimits:
+    """The limits of the block above this state. Elastic capacity scales work with bytes: either may be what binds."""
+    parameters, terms = parameters_in_force(state), capacity_terms(state)
+    work = terms.block_work
+    if terms.elastic:
+        work = max(1, work * parameters.block_bytes // terms.elastic_max_bytes)
+    return BlockLimits(
+        parameters.max_block_batches, parameters.block_bytes, work, terms.block_work, bool(terms.elastic)
+    )
+
+
+@dataclass(slots=True)
+class DueBudget:
+    """What is left of ``due_per_block`` for large operations. As with due work, the last one may exceed it.
+
+    The core leaves all of them to the rules in Python, so both count alike.
+    """
+
+    left: int
+
+    def take(self, books: Books, operation: Operation, taken: int) -> int:
+        """Charges an operation of a transaction that has ``taken`` so much before, and returns the new sum."""
+        if isinstance(operation, AddLegs | Affirm | Cancel | LockInstruction | Settle):
+            row = books.row(InstructionRow, operation.instruction)
+            if row is None or row.leg_count <= LEGS_INCLUDED:
+                return taken
+            self._require_some(taken)
+            cost = row.leg_count
+        elif isinstance(operation, SetHolderRules):
+            self._require_some(taken)
+            cost = 1 + sum(1 for _ in islice(books.rows(Holding, operation.asset), MOST_COUNTED)) // _HOLDERS_A_UNIT
+        else:
+            return taken
+        self.left -= cost
+        if taken + cost > MOST_LEGS:
+            raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")
+        return taken + cost
+
+    def _require_some(self, taken: int) -> None:
+        if not taken and self.left <= 0:
+            raise Refused(Reason.BLOCK_FULL)
