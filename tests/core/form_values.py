@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from p2pledger.primitives.forms import (
+    Blob,
     Choice,
     Field,
     Form,
@@ -64,6 +65,8 @@ def value(field: Field, rng: random.Random) -> Any:
 def _items(field: ListOf, rng: random.Random) -> tuple[Any, ...]:
     count = min(max(rng.choice((0, 1, 2, 3, 17)), field.least), field.most)
     items = [value(field.item, rng) for _ in range(count)]
+    if isinstance(field.item, Blob) and count > 1:  # Together they have to fit a transaction.
+        items = [item[: max(field.item.least, 256)] for item in items]
     if field.ascending:
         chosen = {order(field.item.encode(item)): item for item in items}
         items = [chosen[key] for key in sorted(chosen)]

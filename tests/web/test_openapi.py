@@ -25,9 +25,13 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
     draft = market.ledger("broker-1").draft(
         "transfer", source="broker-1", target="broker-2", asset=CASH, amount="99999999"
     )
+    posted = market.ledger("broker-1").post(draft, by="broker-1")
+    ended = market.ledger("broker-1").decline(posted.id, by="broker-1")
+    market.ledger("broker-1").holdings("broker-1", at=ended.line.ended_height)  # Waits for the index.
     known = {
         **dict.fromkeys(("who", "subject", "party", "reader", "account", "venue"), "broker-1"),
         **objects,
+        "draft": posted.id.hex(),
         "asset": BOND,
         "height": objects["block"],
         "text": "broker",
