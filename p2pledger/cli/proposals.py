@@ -314,13 +314,14 @@ def _send(
     from p2pledger.api.ledger import signed_by
     from p2pledger.cli.proposal_text import standing_text
     from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.forms import operation_name
     from p2pledger.primitives.market.governance import Decree, Propose
     from p2pledger.primitives.names import account_of_key
 
     remote = Remote(how.directory)
     members, nodes = remote.consortium.member_keys, remote.consortium.node_keys
 
-    async def run() -> Draft | tuple[Ending, ProposalLine | None]:
+    async def run() -> Draft | tuple[Ending, str, ProposalLine | None]:
         async with remote.connect(node=how.node) as client:
             names = await known_names(client, remote)
             if how.by in nodes and how.by not in names.accounts:  # a seat without a member votes with its node key
@@ -333,21 +334,22 @@ def _send(
             payer, keypairs = await signed_by(client, [operation], keys.values(), names)
             transaction = await client.draft([operation], payer)
             ending = await finish(client, transaction, keypairs, simulate=how.simulate, timeout_s=how.timeout_s)
+            called = operation_name(type(operation))
             if ending.code or how.simulate:
-                return ending, None
+                return ending, called, None
             identifier = operation.id if isinstance(operation, Propose | Decree) else operation.proposal
-            return ending, (await client.proposal(identifier=identifier)).statement.proposal
+            return ending, called, (await client.proposal(identifier=identifier)).statement.proposal
 
     result = trio.run(run)
     if not isinstance(result, tuple):
         assert how.draft is not None, "a draft is made only where one is asked for"
         tell_draft(result, how.draft, as_json=how.as_json)
         return
-    ending, line = result
+    ending, called, line = result
     if how.as_json:
         emit("p2pledger.proposal/1", {**ending.values, "number": line and line.number, "status": line and line.status})
     elif line is None:
-        ending.tell(operation="governance")
+        ending.tell(operation=called)
     else:
         print(f"proposal {line.number}: {standing_text(line)}")
     if ending.code:

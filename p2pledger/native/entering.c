@@ -346,6 +346,8 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         return 0;
     if (said.affirmed)
         return 1;
+    if (row.matched != MATCHED && !may_trade(journal->state, row.by))
+        return 0;
     said.affirmed = 1;
     row.affirmed++;
     if (!p2l_affirmation_write(journal, row.id, &said) || (row.matched == MATCHED && !p2l_use_limits(dealings, &row)))

@@ -21,6 +21,7 @@ from p2pledger.primitives.market.parties import Effect, RoleNumber
 
 __all__ = [
     "CHANGES",
+    "CONSTITUTION",
     "ActivateRules",
     "AdmitMember",
     "AdmitReader",
@@ -59,6 +60,10 @@ class Question(IntEnum):
     PERMISSIONS = 3
     RULES = 4
     GOVERNANCE = 5
+
+
+CONSTITUTION: Final = frozenset({Question.VALIDATORS, Question.RULES, Question.GOVERNANCE})
+"""Whoever decides one of these can take over or stop the network. They need a majority, and no operator has them."""
 
 
 class Method(IntEnum):

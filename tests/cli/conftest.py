@@ -49,14 +49,16 @@ def p2pledger_process() -> Command:
 
 
 @contextmanager
-def _cluster(directory: Path) -> Iterator[tuple[str, str]]:
+def _cluster(directory: Path, *more: str) -> Iterator[tuple[str, str]]:
     """A running cluster of two validators with the sample assets; as options of a command."""
     from p2pledger.cli.app import app
 
     options = ("--directory", str(directory))
     runner = CliRunner()
     up = runner.invoke(
-        app, ["cluster", "up", "--detach", "--no-explorer", "-n", "2", "--seed", "7", *options], env=environment()
+        app,
+        ["cluster", "up", "--detach", "--no-explorer", "-n", "2", "--seed", "7", *more, *options],
+        env=environment(),
     )
     assert up.exit_code == 0, up.stderr
     try:
@@ -76,4 +78,11 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str]]
 def young_place(tmp_path: Path) -> Iterator[tuple[str, str]]:
     """A cluster of this test's own, in its first epoch."""
     with _cluster(tmp_path / "cluster") as options:
+        yield options
+
+
+@pytest.fixture
+def indexed_place(tmp_path: Path) -> Iterator[tuple[str, str]]:
+    """The same with an index."""
+    with _cluster(tmp_path / "cluster", "--index") as options:
         yield options

@@ -56,9 +56,9 @@ def test_votes_as_people_type_them(tmp_path):
             ranking_of(text, options)
 
 
-def test_a_cluster_is_governed(p2pledger, young_place, tmp_path):
+def test_a_cluster_is_governed(p2pledger, indexed_place, tmp_path):
     def run(*words, code=0):
-        done = p2pledger(*words, *young_place)
+        done = p2pledger(*words, *indexed_place)
         assert done.code == code, done.talk
         return done
 
@@ -66,7 +66,9 @@ def test_a_cluster_is_governed(p2pledger, young_place, tmp_path):
         (tmp_path / "p.toml").write_text(text, encoding="utf-8")
         return tmp_path / "p.toml"
 
-    assert "below one batch" in run("proposal", "make", "--set", "block_bytes=100", "--by", "CCDC", code=1).talk
+    refused = run("proposal", "make", "--set", "block_bytes=100", "--by", "CCDC", code=1).talk
+    assert "below one batch" in refused
+    assert "what propose needs" in refused
     upgrade = 'title = "x"\nchange = [{ do = "activate_rules", version = 5 }]'
     assert "--unknown-rules" in run("proposal", "make", file(upgrade), "--by", "CCDC", code=2).talk
     ranked = 'title = "\\u202eRank"\nchange = [{ do = "set_voting_rule", question = "parameters", method = "ranked" }]'

@@ -115,14 +115,15 @@ class Decree(Operation):
 
 @dataclass(frozen=True, slots=True)
 class PortAccount(Operation):
-    """Gives an account of an expelled custodian a new custodian and the next version of its policy. Signed by the
-    account's owner and the new custodian."""
+    """Gives an account of an expelled custodian a new custodian and new keys. Signed by the account's owner and the new
+    custodian."""
 
     code: ClassVar[int] = 23
     rules_version: ClassVar[int] = 4
     account: Account
     custodian: Account
     policy: Policy
+    """Its version is ignored, since the old keys could always be one ahead."""
     upper: Annotated[Account, OPTIONAL] = b""
 
 

@@ -39,6 +39,7 @@ from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.ledger.tables import NOBODY, AssetFlag, Holding, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.instruments import PARTS_PER_MILLION, SetHolderRules
 from p2pledger.primitives.market.parties import country_is_valid
 from p2pledger.primitives.reasons import Reason
@@ -184,6 +185,8 @@ class HolderGuard:
 
     def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
         assert movement.target is not None, "what enters has a target"
+        if movement.operation == PortHolding.code:
+            return  # The customer is the holder before and after.
         giver = None if movement.source is None else holder_of(books, movement.source)
         judge(books, place, movement.asset, holder_of(books, movement.target), movement.amount, giver)
 

@@ -15,9 +15,12 @@ from p2pledger.ledger.tables import AccountFlag, PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.forms import Operation, operation_name
 from p2pledger.primitives.market.drafts import ExecuteDraft
+from p2pledger.primitives.market.governance import PortAccount, PortHolding
+from p2pledger.primitives.market.instructions import AuthoriseVenue
+from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Transfer
+from p2pledger.primitives.transactions import Pay, Transfer
 
 __all__ = [
     "WIND_DOWN",
@@ -33,24 +36,26 @@ __all__ = [
 _EXPELLED: Final = int(AccountFlag.EXPELLED)
 
 WIND_DOWN: Final = frozenset({
-    "release", "redeem", "set_policy", "pay", "unstake", "cross", "appeal", "revoke_claim",
-    "fulfil_escrow", "return_escrow", "withdraw_offer", "pay_across", "release_payment", "cancel_payment",
+    "release", "redeem", "set_policy", "unstake", "cross", "appeal", "revoke_claim",
+    "fulfil_escrow", "return_escrow", "withdraw_offer", "release_payment", "cancel_payment",
     "announce_action", "withdraw_action", "fund_action", "service_bond", "attest", "reconcile", "end_link",
     "secure_contract", "release_collateral", "exercise_contract", "end_contract", "publish_value",
     "move_repo_margin", "reprice_repo", "substitute_repo", "end_repo", "deliver_repo_part", "pair_off_repos",
     "close_out_repos", "set_hold", "cancel", "lock_instruction", "settle", "allow_partial", "settle_part",
     "authorise_penalties", "end_limit", "release_units", "leave_market", "post_cover", "withdraw_cover", "close_cycle",
-    "post_draft", "sign_draft", "execute_draft", "decline_draft", "set_recovery", "start_recovery", "cancel_recovery",
+    "post_draft", "sign_draft", "execute_draft", "decline_draft", "set_recovery", "cancel_recovery",
 })  # fmt: skip
-"""The operations that serve or end what was agreed before. All others are new business."""
+"""The operations that serve or end what was agreed before. ``_winds_down`` knows those that only sometimes do."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberRow(PartRow):
-    """By account: a member that the genesis does not name."""
+    """By account: a member that the genesis does not name, and when it was admitted."""
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 0
+
+    height: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,10 +104,27 @@ def require_may_sign(books: Books, account: bytes, operation: Operation, transac
 
 
 def _winds_down(books: Books, account: bytes, operation: Operation, transaction: Sequence[Operation]) -> bool:
-    if isinstance(operation, Transfer):
+    if _giver(operation):
         # With a leg from somebody else it would be a trade.
-        legs = [one for one in transaction if not isinstance(one, ExecuteDraft)]
-        return all(isinstance(one, Transfer) and same_party(books, account, one.source) for one in legs)
-    if isinstance(operation, Allocate):
-        return not operation.source  # It may give to its customers, but not take from them.
+        givers = {_giver(one) for one in transaction if not isinstance(one, ExecuteDraft)}
+        return all(giver and same_party(books, account, giver) for giver in givers)
+    match operation:
+        case AuthoriseVenue():
+            return not operation.on
+        case PortHolding():  # It may leave as a customer, but takes no customers in.
+            return account == operation.customer
+        case PortAccount():
+            return account != operation.custodian
     return operation_name(type(operation)) in WIND_DOWN
+
+
+def _giver(operation: Operation) -> bytes | None:
+    """The account that gives something of its own away by this operation."""
+    match operation:
+        case Transfer() | Pay():
+            return operation.source
+        case PayAcross():
+            return operation.payer
+        case Allocate() if not operation.source:
+            return operation.account
+    return None

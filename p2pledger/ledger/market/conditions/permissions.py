@@ -324,8 +324,8 @@ class SetPermissionRule:
         put_permission(books, place, operation)
 
 
-def put_permission(books: Books, place: BlockContext, operation: SetPermission) -> None:
-    """Sets it for one who may. ``by`` is ``NOBODY`` where governance does."""
+def put_permission(books: Books, place: BlockContext, operation: SetPermission, *, is_trial: bool = False) -> None:
+    """Sets it for one who may. ``by`` is ``NOBODY`` where governance does. A trial flags no assets."""
     key = permission_key(operation.name)
     if operation.party and books.row(Party, operation.party) is None:
         raise Refused(Reason.UNKNOWN_PARTY)
@@ -347,16 +347,19 @@ def put_permission(books: Books, place: BlockContext, operation: SetPermission) 
         operation.until_ms,
     )
     books.put(Permission, key, permission)
+    if is_trial:
+        return
     if present is not None:
         _flag_assets(books, present)
     _flag_assets(books, permission)
 
 
-def drop_permission(books: Books, name: str) -> None:
+def drop_permission(books: Books, name: str, *, is_trial: bool = False) -> None:
     """Takes it away, whoever has set it."""
     present = _require_permission(books, name)
     books.put(Permission, permission_key(name), None)
-    _flag_assets(books, present)
+    if not is_trial:
+        _flag_assets(books, present)
 
 
 def _require_permission(books: Books, name: str) -> Permission:

@@ -92,6 +92,7 @@ class InstructRule:
             raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
         if operation.counterparty:
             require_account(books, operation.counterparty)
+            require_unexpelled(books, [operation.counterparty])
             if same_party(books, operation.by, operation.counterparty):
                 raise Refused(Reason.SELF_TRADE)
         calendar = require_calendar(books, operation.calendar)
@@ -158,7 +159,7 @@ class AffirmRule:
     needs       an accepted instruction that is not locked; the digest over its days and all of its legs
     changes     the participant's row; the instruction is matched if this was the agreement that it waited for
     refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable, bad_legs,
-                over_limit
+                expelled, over_limit
     """
 
     def must_sign(self, books: Books, operation: Affirm) -> Iterator[bytes]:
@@ -173,6 +174,8 @@ class AffirmRule:
             raise Refused(Reason.BAD_LEGS)
         if said.affirmed:
             return
+        if row.matched is not Matched.MATCHED:
+            require_unexpelled(books, [row.by])
         books.put(AffirmationRow, affirmation_key(identifier, operation.account), replace(said, affirmed=True))
         row = replace(row, affirmed=row.affirmed + 1)
         if row.matched is Matched.MATCHED:

@@ -13,15 +13,16 @@ from p2pledger.ledger.market.conditions.membership import is_expelled
 from p2pledger.ledger.market.conditions.omnibus import credit_customer, reallocate, require_unordered
 from p2pledger.ledger.market.conditions.parties import Owner, holder_of
 from p2pledger.ledger.market.conditions.registration import require_fitting
+from p2pledger.ledger.market.dealings.recovery import hand_over
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
+from p2pledger.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.ledger.tables import NOBODY
 from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.governance import PortAccount, PortHolding
-from p2pledger.primitives.market.parties import RegisterAccount
+from p2pledger.primitives.market.parties import Allocate, RegisterAccount
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["RULES"]
@@ -32,9 +33,10 @@ class PortAccountRule:
 
     who may     the owner of an account whose custodian is expelled
     signed by   the account's owner, then custodian
-    needs       a custodian and an upper account as for *register_account*; a policy of the next version
-    changes     the account's custodian and policy; no unit moves
-    refuses     bad_custody, not_permitted, bad_policy_version
+    needs       a custodian and an upper account as for *register_account*
+    changes     the account's custodian and policy; unless it is the party's own account, its guardians and their
+                pending recovery end; no unit moves
+    refuses     bad_custody, not_permitted
     """
 
     def must_sign(self, books: Books, operation: PortAccount) -> Iterator[bytes]:
@@ -48,11 +50,8 @@ class PortAccountRule:
             raise Refused(Reason.BAD_CUSTODY, "its custodian is not expelled")
         permissions.require(books, place, custodian, RegisterAccount.code)
         require_fitting(books, RegisterAccount(account, row.owner, custodian, row.tier, row.kind, operation.upper))
-        entry = require_account(books, account)
-        if operation.policy.version != entry.policy.version + 1:
-            raise Refused(Reason.BAD_POLICY_VERSION)
         books.put(Owner, account, replace(row, custodian=custodian, upper=operation.upper or NOBODY))
-        books.put_account(account, replace(entry, policy=operation.policy))
+        hand_over(books, place, account, operation.policy)
 
 
 class PortHoldingRule:
@@ -61,9 +60,9 @@ class PortHoldingRule:
     who may     a customer of an expelled member
     signed by   customer, then the owner of the target
     needs       an omnibus account of an expelled member; as the target an account of the customer, or an omnibus
-                account; a share that no order reaches
+                account whose owner may allocate; a share that no order reaches
     changes     the units move; in an omnibus account they become the customer's share again
-    refuses     bad_custody, insufficient_allocation, order_stops, the guards
+    refuses     bad_custody, insufficient_allocation, not_permitted, order_stops, the guards except that of holders
     """
 
     def must_sign(self, books: Books, operation: PortHolding) -> Iterator[bytes]:
@@ -75,11 +74,13 @@ class PortHoldingRule:
         if not is_omnibus(books, account) or not is_expelled(books, account):
             raise Refused(Reason.BAD_CUSTODY, "no omnibus account of an expelled member")
         is_own = holder_of(books, target) == customer
-        if is_expelled(books, target) or not (is_own or is_omnibus(books, target)):
+        if target == account or not (is_own or is_omnibus(books, target)):
             raise Refused(Reason.BAD_CUSTODY, "the target is not the customer's, nor an omnibus account")
         share = allocated(books, account, asset, customer)
         if not share:
             raise Refused(Reason.INSUFFICIENT_ALLOCATION, "share")
+        if not is_own:
+            permissions.require(books, place, target, Allocate.code, asset=asset, amount=share)
         require_unordered(books, place, account, asset, customer, share)
         reallocate(books, account, asset, customer, b"", share)
         before = books.holding(asset, target).free

@@ -47,6 +47,7 @@ __all__ = [
     "change_guardians",
     "complete_recovery",
     "guardians_of",
+    "hand_over",
     "pending_recovery",
 ]
 
@@ -254,6 +255,22 @@ def change_guardians(books: Books, place: BlockContext, account: bytes) -> int:
         books.put(GuardiansRow, GuardiansRow.key(account), row if row.guardians else None)
         _drop_change(books, account)
     return 1
+
+
+def hand_over(books: Books, place: BlockContext, account: bytes, policy: Policy) -> None:
+    """The party that owns an account gives it new keys. Guardians go with the old keys, which named them.
+
+    An order stays. So do the guardians of a party's own account: there its present keys are asking.
+    """
+    if holder_of(books, account) != account:
+        _drop_change(books, account)
+        books.put(GuardiansRow, GuardiansRow.key(account), None)
+        row = pending_recovery(books, account)
+        if row is not None and row.document:
+            books.put(RecoveryRow, RecoveryRow.key(account), replace(row, suspended=()))
+        elif row is not None:
+            _stop(books, place, account, replace(row, suspended=(), status=RecoveryStatus.CANCELLED))
+    _set_policy(books, account, policy)
 
 
 def _start(

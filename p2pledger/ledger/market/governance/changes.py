@@ -1,4 +1,7 @@
-"""Makes the changes of one option. A trial runs the very same code and then forgets what it wrote."""
+"""Makes the changes of one option. A trial runs the same code and then forgets what it wrote.
+
+Any one voter can ask for a trial, so it leaves out what is dear and cannot fail: the flags of all assets and accounts.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ from p2pledger.ledger.rules_in_force import RulesRow, newest_and_earliest
 from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
 from p2pledger.ledger.tables import NOBODY
 from p2pledger.primitives import changes as to
-from p2pledger.primitives.changes import Change, Question
+from p2pledger.primitives.changes import CONSTITUTION, Change, Question
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.dates import DAY_MS
 from p2pledger.primitives.errors import PeerFault
@@ -39,8 +42,6 @@ from p2pledger.primitives.reasons import Reason
 
 __all__ = ["decoded", "make_changes", "questions_of", "try_changes"]
 
-_CONSTITUTION: Final = frozenset({Question.VALIDATORS, Question.RULES, Question.GOVERNANCE})
-"""Whoever decides one of these can take over or stop the network. They need a majority, and no operator has them."""
 _LONGEST_TERM_MS: Final = 366 * DAY_MS
 _MOST_BYLAWS: Final = 64
 
@@ -56,12 +57,14 @@ def questions_of(books: Books, place: BlockContext, changes: Sequence[Change]) -
     """The questions that these changes touch. No lenient rule for members may hand out an office or a seat's vote."""
     asked = {question for change in changes for question in change.asks}
     epoch = place.spec.epoch_of(place.height)
+    seated = {
+        seat.name for ahead in range(EPOCHS_AHEAD + 1) for seat in books.validators_in_force(epoch + ahead).members
+    }
     for change in changes:
         roles: set[str] = set()
         if isinstance(change, to.AdmitMember):
             roles = set(members.role_names(change.roles))
-            sets = [books.validators_in_force(epoch + ahead) for ahead in range(EPOCHS_AHEAD + 1)]
-            if any(seat.name == change.name for validators in sets for seat in validators.members):
+            if change.name in seated:
                 asked.add(Question.VALIDATORS)
         elif isinstance(change, to.SetRoles):
             party = party_named(books, change.member)
@@ -75,12 +78,12 @@ def try_changes(books: Books, place: BlockContext, changes: Sequence[Change]) ->
     """Refused where ``make_changes`` would be. Nothing is written."""
     mark = books.mark()
     try:
-        make_changes(books, place, changes)
+        make_changes(books, place, changes, is_trial=True)
     finally:
         books.back_to(mark)
 
 
-def make_changes(books: Books, place: BlockContext, changes: Sequence[Change]) -> int:
+def make_changes(books: Books, place: BlockContext, changes: Sequence[Change], *, is_trial: bool = False) -> int:
     """Returns the height from which all are in force. Refused with half of them written: the caller goes back."""
     seats, effective = Seats(books, place), place.height
     parameters: dict[str, int] = {}
@@ -96,12 +99,12 @@ def make_changes(books: Books, place: BlockContext, changes: Sequence[Change]) -
             case to.UnseatValidator(name):
                 seats.unseat(name)
             case to.ExpelMember(member):
-                members.set_expelled(books, member, on=True)
+                members.set_expelled(books, member, on=True, is_trial=is_trial)
                 seats.vacate()
             case to.ActivateRules():
                 effective = max(effective, _activate_rules(books, place, change))
             case _:
-                _make(books, place, change)
+                _make(books, place, change, is_trial)
     effective = max(effective, seats.finish())
     if regulators and not any(has_role(books, member, Role.REGULATOR) for member in regulators):
         members.require_regulator(books)
@@ -111,23 +114,23 @@ def make_changes(books: Books, place: BlockContext, changes: Sequence[Change]) -
     return min(effective, U64_MAX)
 
 
-def _make(books: Books, place: BlockContext, change: Change) -> None:
+def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> None:
     """The changes that are in force at once, each by itself."""
     match change:
         case to.AdmitMember():
-            members.admit_member(books, change)
+            members.admit_member(books, change, place.height)
         case to.SetRoles():
             members.set_roles(books, change)
         case to.ReinstateMember(member):
-            members.set_expelled(books, member, on=False)
+            members.set_expelled(books, member, on=False, is_trial=is_trial)
         case to.AdmitReader():
             members.admit_reader(books, change)
         case to.DropReader(name):
             members.drop_reader(books, name)
         case to.SetPermission():
-            _set_permission(books, place, change)
+            _set_permission(books, place, change, is_trial)
         case to.DropPermission(name):
-            permissions.drop_permission(books, name)
+            permissions.drop_permission(books, name, is_trial=is_trial)
         case to.SetArticle():
             _set_article(books, change)
         case to.SetBylaw(name, text):
@@ -153,17 +156,21 @@ def _require(holds: bool, otherwise: str) -> None:
 
 
 def _activate_rules(books: Books, place: BlockContext, change: to.ActivateRules) -> int:
+    key = change.version.to_bytes(4, "big")
+    planned = books.row(RulesRow, key)
+    if planned is not None and planned.epoch >= place.spec.epoch_of(place.height) + EPOCHS_AHEAD:
+        books.put(RulesRow, key, None)  # It can still be moved. Otherwise a mistyped epoch would bar every upgrade.
     newest, earliest = newest_and_earliest(books, place)
     if change.version != newest + 1:
         raise Refused(Reason.BAD_ACTIVATION, f"the next rules version is {newest + 1}")
     epoch = max(earliest, change.epoch)
     if epoch > U64_MAX:
         raise Refused(Reason.BAD_ACTIVATION, "no epoch is left")
-    books.put(RulesRow, change.version.to_bytes(4, "big"), RulesRow(epoch))
+    books.put(RulesRow, key, RulesRow(epoch))
     return epoch * place.spec.parameters.epoch_blocks + 1
 
 
-def _set_permission(books: Books, place: BlockContext, change: to.SetPermission) -> None:
+def _set_permission(books: Books, place: BlockContext, change: to.SetPermission, is_trial: bool) -> None:
     if not change.instrument_class and not change.register:
         is_limited = change.role or change.party or change.most_amount or change.until_ms
         if change.effect is Effect.DENY and not is_limited:
@@ -172,7 +179,7 @@ def _set_permission(books: Books, place: BlockContext, change: to.SetPermission)
             raise Refused(Reason.LOCKS_OUT, "it has run out, and would allow nobody")
     if change.register and books.register(change.register) is None:
         raise Refused(Reason.UNKNOWN_REGISTER)
-    permissions.put_permission(books, place, SetPermission(NOBODY, *astuple(change)))
+    permissions.put_permission(books, place, SetPermission(NOBODY, *astuple(change)), is_trial=is_trial)
 
 
 def _set_article(books: Books, change: to.SetArticle) -> None:
@@ -185,7 +192,7 @@ def _set_article(books: Books, change: to.SetArticle) -> None:
 
 
 def _set_voting_rule(books: Books, rule: to.SetVotingRule) -> None:
-    if rule.question in _CONSTITUTION:
+    if rule.question in CONSTITUTION:
         if max(rule.threshold, rule.quorum) > 66:
             raise Refused(Reason.LOCKS_OUT, "a silent third could block it: threshold and quorum up to 66")
         _require(min(rule.threshold, rule.quorum) >= 50, "this question needs a threshold and a quorum of 50 or more")
@@ -196,7 +203,7 @@ def _set_voting_rule(books: Books, rule: to.SetVotingRule) -> None:
 def _designate(books: Books, place: BlockContext, change: to.DesignateOperator) -> None:
     members.require_member(books, change.member)
     require_unexpelled(books, [change.member])
-    _require(_CONSTITUTION.isdisjoint(change.powers), "powers are members, parameters and permissions")
+    _require(CONSTITUTION.isdisjoint(change.powers), "powers are members, parameters and permissions")
     _require(0 < change.until_ms - place.time_ms <= _LONGEST_TERM_MS, "the term must end within the coming year")
     books.put(OperatorRow, OperatorRow.key(), OperatorRow(change))
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import permutations
 from typing import TypeAlias
 
-from p2pledger.primitives.changes import Default, Method, SetVotingRule
+from p2pledger.primitives.changes import CONSTITUTION, Default, Method, SetVotingRule
 from p2pledger.primitives.governance_statements import ProposalStatus, VoterLine
 from p2pledger.primitives.market.governance import NO_CHANGE
 
@@ -87,6 +87,8 @@ def _by_rule(rule: SetVotingRule, voters: Sequence[VoterLine], options: int, is_
 
     def carries(option: int, more_for: int, more_against: int) -> bool:
         in_favour, against = prefer[option][NO_CHANGE] + more_for, prefer[NO_CHANGE][option] + more_against
+        if rule.question in CONSTITUTION and 2 * in_favour <= total:
+            return False
         return 100 * in_favour > rule.threshold * (total if rule.method is Method.THRESHOLD else in_favour + against)
 
     rivals = [other for other in range(options + 1) if other != winner and rule.method is Method.RANKED]

@@ -51,7 +51,7 @@ def require_member(books: Books, member: bytes) -> Party:
     return party
 
 
-def admit_member(books: Books, change: AdmitMember) -> None:
+def admit_member(books: Books, change: AdmitMember, height: int) -> None:
     """Its account is that of its name, as for the members of the genesis."""
     account = account_named(change.name)
     _require_clean(change.name)
@@ -63,7 +63,7 @@ def admit_member(books: Books, change: AdmitMember) -> None:
     take_name(books, NameKind.PARTY, change.name, account)
     books.put_account(account, Account(Policy.of(change.key)))
     books.put(Party, account, Party(change.name, role_names(change.roles)))
-    books.put(MemberRow, MemberRow.key(account), MemberRow())
+    books.put(MemberRow, MemberRow.key(account), MemberRow(height))
 
 
 def set_roles(books: Books, change: SetRoles) -> None:
@@ -71,11 +71,11 @@ def set_roles(books: Books, change: SetRoles) -> None:
     books.put(Party, change.member, replace(require_member(books, change.member), roles=role_names(change.roles)))
 
 
-def set_expelled(books: Books, member: bytes, *, on: bool) -> None:
+def set_expelled(books: Books, member: bytes, *, on: bool, is_trial: bool) -> None:
     party = require_member(books, member)
     if is_expelled(books, member) == on:
         raise Refused(Reason.BAD_PROPOSAL, f"{'already' if on else 'not'} expelled: {party.name}")
-    for account in list(accounts_of(books, member)):
+    for account in [member] if is_trial else list(accounts_of(books, member)):
         set_account_flag(books, account, AccountFlag.EXPELLED, on)
     if on:
         books.put(Party, member, replace(party, roles=tuple([role for role in party.roles if role not in _OFFICES])))

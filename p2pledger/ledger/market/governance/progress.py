@@ -10,6 +10,7 @@ from itertools import islice, takewhile
 from typing import Final
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.membership import MemberRow
 from p2pledger.ledger.market.governance.changes import decoded, make_changes, questions_of
 from p2pledger.ledger.market.governance.count import verdict_of
 from p2pledger.ledger.market.governance.rows import (
@@ -26,9 +27,10 @@ from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
 from p2pledger.ledger.tables import NOBODY, Table
-from p2pledger.primitives.changes import Question
+from p2pledger.primitives.changes import Change, Question, SeatValidator
 from p2pledger.primitives.governance_statements import ProposalStatus
 from p2pledger.primitives.making import replace
+from p2pledger.primitives.names import account_named
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["advance_proposals", "count_votes", "require_powers", "wake"]
@@ -97,6 +99,14 @@ def require_powers(books: Books, place: BlockContext, by: bytes, questions: set[
         raise Refused(Reason.BEYOND_POWERS, f"a question of {min(beyond).name.lower()}")
 
 
+def _require_same_holders(books: Books, changes: list[Change], made_height: int) -> None:
+    """A seat's vote goes to the member of its name, who must be the one that the voters could see."""
+    for name in [change.name for change in changes if isinstance(change, SeatValidator)]:
+        member = books.row(MemberRow, MemberRow.key(account_named(name)))
+        if member is not None and member.height > made_height:
+            raise Refused(Reason.BAD_PROPOSAL, f"a member of this name was admitted since: {name}")
+
+
 def _enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
     stored = books.row(OptionsRow, OptionsRow.key(eight(row.line.number)))
     assert stored is not None, "a proposal has its options"
@@ -108,6 +118,7 @@ def _enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
             require_powers(books, place, row.proposer, questions)
         elif unasked := questions.difference(rule.question for rule in row.rules):
             raise Refused(Reason.BAD_PROPOSAL, f"it has become a question of {min(unasked).name.lower()}")
+        _require_same_holders(books, changes, row.line.made_height)
         effective = make_changes(books, place, changes)
     except Refused as refusal:
         books.back_to(mark)

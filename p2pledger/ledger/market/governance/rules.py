@@ -22,7 +22,7 @@ from p2pledger.ledger.market.governance.rows import (
 )
 from p2pledger.ledger.market.governance.seats import voters_of
 from p2pledger.ledger.rule import BlockContext, Refused, Rule
-from p2pledger.primitives.changes import Method
+from p2pledger.primitives.changes import AdmitReader, Method
 from p2pledger.primitives.dates import time_text
 from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.governance_statements import ProposalLine, ProposalStatus
@@ -95,6 +95,9 @@ class ProposeRule:
             raise Refused(Reason.BAD_PROPOSAL, f"height {operation.height} has passed")
         if len({option.name for option in options} - {"no", "abstain"}) < len(options):
             raise Refused(Reason.BAD_PROPOSAL, "options need different names, other than no and abstain")
+        numbers = {str(number) for number in range(len(options) + 1)}
+        if any(option.name in numbers - {str(own)} for own, option in enumerate(options, start=1)):
+            raise Refused(Reason.BAD_PROPOSAL, "an option is named like the number of another")
         changes = [decoded(option.changes) for option in options]
         questions = questions_of(books, place, [change for option in changes for change in option])
         rules = tuple([voting_rule(books, question) for question in sorted(questions)])
@@ -165,7 +168,7 @@ class DecreeRule:
 
     who may     the designated operator, during its term
     signed by   by
-    needs       changes within its powers that are possible
+    needs       changes within its powers that are possible, and admit no reader
     changes     a new proposal, marked as a decree
     refuses     beyond_powers, identifier_used, bad_proposal, as *propose*
     """
@@ -178,6 +181,8 @@ class DecreeRule:
         _require_room(books, operation)
         changes = decoded(operation.changes)
         require_powers(books, place, operation.by, questions_of(books, place, changes))
+        if any(isinstance(change, AdmitReader) for change in changes):
+            raise Refused(Reason.BEYOND_POWERS, "a reader sees every account, so only a vote admits one")
         try_changes(books, place, changes)
         name = require_member(books, operation.by).name
         line = replace(

@@ -3,9 +3,12 @@
 import re
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.governance.changes import try_changes
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives import changes as to
 from p2pledger.primitives.changes import Default, Method, Question
@@ -124,6 +127,24 @@ def test_an_article_gets_other_roles():
     world.refuse("not_permitted", calendar(by="sse"), "sse", rule=name)
     world.do(calendar(by="icbc"), "icbc")
     assert rules(world, "articles")[name]["roles"] == ("bank",)
+
+
+def test_an_activation_in_the_far_future_does_not_block_upgrades_for_ever():
+    world = council()
+    enact(world, to.ActivateRules(5, 2**32 - 1))
+    first = enact(world, to.ActivateRules(5)).effective_height
+    assert rules(world, "network")["next_rules_version"]["from_height"] == first <= world.height + 20
+    while world.height < first - 11:
+        world.block()
+    world.refuse("bad_activation", proposal(to.ActivateRules(5, 1_000)), "csdc")
+
+
+def test_a_trial_goes_through_no_assets_and_no_accounts():
+    world = council()
+    state = Mock(wraps=world.version)
+    try_changes(Books(state), world.place, [replace(DENIAL, party=BOB), to.DropPermission("stop"), to.ExpelMember(BOB)])
+    scanned = {call.args[0] for call in state.scan.call_args_list}
+    assert scanned == {Table.VALIDATORS, Table.PERMISSIONS, Table.GOVERNANCE}
 
 
 def test_the_manual_lists_the_changes_by_code_with_their_fields():

@@ -12,20 +12,23 @@ from p2pledger.primitives.credit_statements import CheckVerdict
 from p2pledger.primitives.forms_text import NAMES
 from p2pledger.primitives.market.governance import CastVote, PortAccount, PortHolding
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin
-from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
+from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
-from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, RoleNumber, Tier
+from p2pledger.primitives.market.recovery import OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import Transfer
+from p2pledger.primitives.transactions import SetPolicy, Transfer
 from tests.ledger.market.governance.council import VOTERS, YES, council, enact, proposal, propose, rules, status, vote
-from tests.ledger.market.market_world import BOND, CASH, DAY_MS, account, opened
-from tests.ledger.market.trading import TODAY, affirm, dvp, instruct, lock, matched, offer
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, account, opened, with_money
+from tests.ledger.market.trading import TODAY, affirm, dvp, instruct, lock, matched, offer, salt
 from tests.ledger.small_market import key
 
 ALICE, BOB, CAROL, BROKER, DEALER, CSDC, SSE = map(
     account, ("alice", "bob", "carol", "broker", "dealer", "csdc", "sse")
 )
 POOL, OTHER_POOL, KEPT = (opened("alice", name) for name in ("pool", "other pool", "kept"))
+LEAVING = PortAccount(KEPT, DEALER, Policy.of(key("dealer").public_key, version=2), OTHER_POOL)
 
 
 def test_agreed_trades_settle_and_the_vote_moves_nothing():
@@ -118,8 +121,7 @@ def test_customers_leave_its_omnibus_account_and_it_cannot_take_their_shares(cus
 
 
 def test_an_account_gets_another_custodian_and_other_keys(custody):
-    world = custody
-    leaving = PortAccount(KEPT, DEALER, replace(Policy.of(key("dealer").public_key), version=2), OTHER_POOL)
+    world, leaving = custody, LEAVING
     world.refuse("bad_custody", leaving, "alice", "dealer")
     enact(world, to.ExpelMember(BROKER))
     world.refuse("unauthorised", leaving, "dealer", "kept")
@@ -129,6 +131,86 @@ def test_an_account_gets_another_custodian_and_other_keys(custody):
     world.do(Transfer(KEPT, BOB, BOND, 50), "dealer")
     assert entitlement(world.books, DEALER, KEPT)
     assert not entitlement(world.books, BROKER, KEPT)
+
+
+def test_an_instruction_that_it_left_waiting_is_matched_no_more():
+    world = council()
+    own, as_agent = instruct("alice", dvp(), "bob"), instruct("alice", dvp("bob", "carol"), "bob")
+    world.do([own, as_agent], "alice")
+    enact(world, to.ExpelMember(ALICE))
+    world.refuse("expelled", affirm(own, "bob"), "bob")
+    world.refuse("expelled", instruct("bob", dvp("bob", "carol"), "alice"), "bob")
+
+
+def test_a_payment_or_an_allocation_is_no_leg_of_a_trade(custody):
+    world = with_money(custody)
+    enact(world, to.ExpelMember(ALICE), to.ExpelMember(BROKER))
+    for leg in (PayAcross(ALICE, BOB, CASH, OTHER_CASH, 5, salt()), Allocate(POOL, b"", BOB, BOND, 5)):
+        world.refuse("expelled", [leg, Transfer(BOB, ALICE, BOND, 1)], "bob", "alice", "broker")
+        world.do(leg, "alice", "broker")
+
+
+def test_it_can_end_the_authority_of_a_venue():
+    world = council()
+    world.do(AuthoriseVenue(ALICE, SSE, True), "alice")
+    enact(world, to.ExpelMember(ALICE))
+    world.do(AuthoriseVenue(ALICE, SSE, False), "alice")
+    world.refuse("expelled", AuthoriseVenue(ALICE, SSE, True), "alice")
+
+
+def test_holder_rules_keep_no_customer_from_its_own_share(custody):
+    world = custody
+    world.do(SetHolderRules(CSDC, BOND, countries=("CN",), most_holders=2), "csdc")
+    enact(world, to.ExpelMember(BROKER))
+    world.do(
+        [PortHolding(POOL, BOB, BOND, OTHER_POOL), PortHolding(POOL, CAROL, BOND, CAROL)], "bob", "dealer", "carol"
+    )
+
+
+def test_a_share_goes_to_nobody_who_could_not_hand_it_out_again(custody):
+    enact(custody, to.ExpelMember(BROKER), to.SetRoles(DEALER, (RoleNumber.INVESTOR,)))
+    custody.refuse("not_permitted", PortHolding(POOL, BOB, BOND, OTHER_POOL), "bob", "dealer")
+
+
+def test_customers_who_are_expelled_too_get_what_is_theirs(custody):
+    world = custody
+    world.do(Allocate(POOL, b"", BROKER, BOND, 1), "broker")
+    enact(world, *map(to.ExpelMember, (BROKER, BOB, ALICE)))
+    world.do([PortHolding(POOL, BOB, BOND, BOB), LEAVING], "bob", "alice", "dealer")
+    world.refuse("expelled", PortHolding(POOL, CAROL, BOND, POOL), "carol", "broker")
+    world.refuse("bad_custody", PortHolding(POOL, BROKER, BOND, POOL), "broker")
+
+
+def test_the_old_keys_cannot_hold_an_account_back(custody):
+    enact(custody, to.ExpelMember(BROKER))
+    custody.do(SetPolicy(KEPT, Policy.of(key("broker").public_key, version=2)), "broker", "kept")
+    custody.do(LEAVING, "alice", "dealer")
+
+
+def test_guardians_that_the_old_keys_named_do_not_take_the_account_back(custody):
+    world, back = custody, StartRecovery(KEPT, (CAROL,), Policy.of(key("broker").public_key))
+    enact(world, to.ExpelMember(BROKER))
+    world.do([SetRecovery(KEPT, (CAROL,), 1, 1), back, SetRecovery(KEPT, (CAROL,), 1, 2)], "carol", "kept")
+    world.do(LEAVING, "alice", "dealer")
+    world.wait_until(world.now_ms + DAY_MS)
+    world.refuse("unauthorised", Transfer(KEPT, BROKER, BOND, 50), "broker")
+    world.refuse("bad_recovery", back, "carol")
+
+
+def test_an_order_for_new_keys_outlasts_porting(custody):
+    world, ordered = custody, Policy.of(key("dave").public_key)
+    enact(world, to.ExpelMember(BROKER))
+    world.do(OrderRecovery(account("regulator"), account("court"), KEPT, ordered, bytes(32)), "regulator", "court")
+    world.do(LEAVING, "alice", "dealer")
+    world.wait_until(world.now_ms + 3 * DAY_MS)
+    assert world.books.account(KEPT).policy.keys == ordered.keys
+
+
+def test_it_replaces_no_keys_as_a_guardian():
+    world = council()
+    world.do(SetRecovery(ALICE, (BROKER,), 1, 1, True), "alice")
+    enact(world, to.ExpelMember(BROKER))
+    world.refuse("expelled", StartRecovery(ALICE, (BROKER,), Policy.of(key("broker").public_key), True), "broker")
 
 
 def test_what_winds_down_are_operations():

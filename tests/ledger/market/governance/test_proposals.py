@@ -239,6 +239,7 @@ def test_the_operator_acts_at_once_within_its_powers_and_its_term_and_on_the_rec
         to.SetRoles(account("court"), (RoleNumber.BROKER,)),
         to.AdmitMember("friend", NEW_KEY, (RoleNumber.OPERATOR,)),
         EXAMPLES[Question.PERMISSIONS],
+        to.AdmitReader("its own node", NEW_KEY),
     ):
         world.refuse("beyond_powers", decree(change), "dealer")
     world.refuse("bad_parameter", decree(to.SetParameter("block_bytes", 1)), "dealer")
@@ -266,3 +267,30 @@ def test_nobody_takes_the_vote_of_a_seat_by_admitting_a_member_of_its_name():
     late = propose(world, member)
     assert told(world, early).proposal.why == "bad_proposal: it has become a question of validators"
     assert [rule.question for rule in told(world, late).rules] == [Question.MEMBERS, Question.VALIDATORS]
+
+
+def test_the_operator_does_not_take_a_seat_that_is_being_voted_on():
+    world = council()
+    enact(world, to.DesignateOperator(account("dealer"), (Question.MEMBERS,), world.now_ms + DAY_MS))
+    made = propose(world, to.SeatValidator("eighth", NEW_KEY))
+    world.do(decree(to.AdmitMember("eighth", key("dealer").public_key, (RoleNumber.BANK,))), "dealer")
+    accept(world, made)
+    world.block()
+    assert told(world, made).proposal.why == "bad_proposal: a member of this name was admitted since: eighth"
+    enact(world, to.SeatValidator("eighth", NEW_KEY))
+
+
+@pytest.mark.parametrize("method", Method)
+def test_three_of_seven_do_not_unseat_the_others_because_one_votes_against(method):
+    world = council()
+    enact(world, to.SetVotingRule(Question.VALIDATORS, method, threshold=50))
+    made = propose(world, *map(to.UnseatValidator, VOTERS[3:]))
+    vote(world, made, YES, *VOTERS[:3])
+    vote(world, made, NO, VOTERS[3])
+    world.wait_until(world.now_ms + 7 * DAY_MS)
+    assert status(world, made) == "rejected"
+
+
+def test_no_option_is_named_like_the_number_of_another():
+    options = option(MORE, name="2"), option(replace(MORE, value=5), name="1")
+    ruled(Method.RANKED).refuse("bad_proposal", replace(proposal(MORE), options=options), "csdc")
