@@ -21,9 +21,9 @@ from typing import Final
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
+from p2pledger.ledger.market.governance.seats import voters_of
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import ParameterRow, Table, parameter_key
-from p2pledger.primitives.names import account_named, account_of_key
 from p2pledger.primitives.parameters import MOST_BLOCK_BATCHES, Parameters
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.work import DUE_WORK, LEAST_BLOCK_WORK
@@ -218,12 +218,8 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
 
 
 def _voters_can_pay(books: Books, place: BlockContext, fee: int) -> bool:
-    """Whether the voters of a quorum have the native money: for each seat its member, or else its node key."""
-    validators = books.validators_in_force(place.spec.epoch_of(place.height))
-    able = 0
-    for seat in validators.members:
-        member = account_named(seat.name)
-        voter = account_of_key(seat.key) if books.account(member) is None else member
-        if books.native(voter) >= _OPERATIONS_AFFORDED * fee:
-            able += seat.weight
-    return able >= validators.quorum
+    """Whether more than two thirds of the voters have the native money, by seats and by stake."""
+    voters = voters_of(books, place)
+    poor = [voter for voter in voters if books.native(voter.account) < _OPERATIONS_AFFORDED * fee]
+    by_seats = 3 * sum(voter.seats for voter in poor) < sum(voter.seats for voter in voters)
+    return by_seats and 3 * sum(voter.stake for voter in poor) < max(1, sum(voter.stake for voter in voters))

@@ -22,6 +22,7 @@ from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Orig
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.names import AssetKind, account_of_key
 from p2pledger.primitives.transactions import OPERATIONS, Define, Issue, Transaction, Transfer
+from p2pledger.primitives.validators import Validator
 from p2pledger.primitives.work import COSTS, DEFAULT_WORK, LEAST_BLOCK_WORK, TRANSACTION_WORK, WORK
 from tests.core import form_values
 from tests.ledger.market.market_world import BOND, DAY_MS, LIMITS, World, account, genesis
@@ -103,6 +104,15 @@ def test_profile_and_engine_limit_what_may_change(world: World) -> None:
         change(world, least_fee=0)
     with pytest.raises(Refused, match="means nothing under pow"):
         change(world, view_timeout_ms=2_000)
+
+
+@pytest.mark.parametrize("rich", [("alice",), ("bob", "carol", "dave")])
+def test_a_fee_needs_voters_who_can_pay_both_by_seats_and_by_weight(rich: tuple[str, ...]) -> None:
+    weights = {"alice": 13, "bob": 1, "carol": 1, "dave": 1}
+    seats = tuple(Validator(key(name).public_key, weight, name) for name, weight in weights.items())
+    money = tuple(Money(account(name), 100) for name in rich)
+    with pytest.raises(Refused, match="too few voters"):
+        change(World(replace(genesis(), validators=seats, money=money), rules_version=4), least_fee=1)
 
 
 def test_a_voted_fee_is_charged_but_not_for_attestations(world: World) -> None:
