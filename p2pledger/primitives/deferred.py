@@ -71,15 +71,15 @@ def _record(given: type[Any]) -> type[Any]:
 
 
 def _is_plain(given: type[Any]) -> bool:
-    """Whether the class writes none of these methods itself, and its constructor takes just its fields, in order."""
+    """Whether the class writes none of these methods itself, and its constructor takes just its fields."""
     own = vars(given)
     inherited = [field for base in given.__bases__ for field in getattr(base, "__dataclass_fields__", {}).values()]
     declared = [field for field in own.values() if isinstance(field, dataclasses.Field)]
     hints = str([*inspect.get_annotations(given).values(), *[field.type for field in inherited]])
     return (
         own.keys().isdisjoint([*_SHARED, *_MAKERS])
-        and not any(word in hints for word in ("InitVar", "KW_ONLY"))
-        and all(one.init and one.kw_only is not True and one.default_factory is MISSING for one in inherited + declared)
+        and "InitVar" not in hints
+        and all(one.init and one.default_factory is MISSING for one in inherited + declared)
     )
 
 
@@ -99,13 +99,19 @@ def _init(kind: type[Any]) -> Any:
     own = fields(kind)
     names = {f"_set_{one.name}": getattr(kind, one.name).__set__ for one in own}
     names |= {f"_default_{one.name}": one.default for one in own if one.default is not MISSING}
-    parameters = [one.name if one.default is MISSING else f"{one.name}=_default_{one.name}" for one in own]
+    parameters = [_parameter(one) for one in own if not one.kw_only]
+    if by_name := [_parameter(one) for one in own if one.kw_only]:
+        parameters += ["*", *by_name]
     lines = [f"_set_{one.name}(self, {one.name})" for one in own]
     if hasattr(kind, "__post_init__"):
         lines.append("self.__post_init__()")
     method = _compiled(kind, "__init__", ", ".join(["self", *parameters]), lines, **names)
     method.__annotations__ = {**{one.name: one.type for one in own}, "return": None}
     return method
+
+
+def _parameter(field: dataclasses.Field[Any]) -> str:
+    return field.name if field.default is MISSING else f"{field.name}=_default_{field.name}"
 
 
 def _tuple(of: str, chosen: Iterable[dataclasses.Field[Any]]) -> str:

@@ -5,11 +5,15 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import socket
 import sys
 import threading
 from pathlib import Path
+
+if __name__ == "__main__":
+    gc.disable()  # Nothing of what is imported is garbage.
 
 import trio
 
@@ -30,4 +34,6 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    gc.freeze()
+    gc.enable()
     main()

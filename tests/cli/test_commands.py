@@ -30,9 +30,10 @@ def test_every_command_explains_itself() -> None:
     from typer.testing import CliRunner
 
     from p2pledger.cli.app import app
+    from p2pledger.cli.usage import narrowed
 
     for words in COMMANDS:
-        result = CliRunner().invoke(app, [*words, "--help"])
+        result = CliRunner().invoke(narrowed(app, words), [*words, "--help"])
         assert result.exit_code == 0, words
         assert "Usage:" in result.output
         assert "\x1b" not in result.output

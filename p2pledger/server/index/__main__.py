@@ -6,11 +6,15 @@ A node starts it (``beside.py``). It tells one JSON object on its output: {"port
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import sys
 from pathlib import Path
 from typing import Final
+
+if __name__ == "__main__":
+    gc.disable()  # Nothing of what is imported is garbage.
 
 import trio
 
@@ -99,4 +103,6 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    gc.freeze()
+    gc.enable()
     sys.exit(main())
