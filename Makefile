@@ -3,6 +3,7 @@
 #   make demo    the main job: a consortium that settles trades     DEMO_ARGS='--seconds 60 --kill'
 #   make test    every test but the long ones, on all cores         PYTEST_ARGS='tests/ledger -x'
 #   make test-slow  the long ones: walks, demonstrations, the commands of the documentation; same PYTEST_ARGS
+#   make test-all  both in one run
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
 #   make forms   writes the forms of the operations anew for both cores, and builds; after an operation was changed
@@ -55,7 +56,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow lint bench forms sanitize walk model tsan aarch64 clean environment again
+.PHONY: help demo test test-slow test-all lint bench forms sanitize sanitized-core walk model tsan aarch64 clean environment again
 again:
 
 help:
@@ -76,6 +77,9 @@ test: $(TOOLS_STAMP)
 test-slow: $(TOOLS_STAMP)
 	$(BIN)/python -m pytest $(PARALLEL) -m slow -o faulthandler_timeout=900 $(PYTEST_ARGS)
 
+test-all: $(TOOLS_STAMP)
+	$(BIN)/python -m pytest $(PARALLEL) -o faulthandler_timeout=900 $(PYTEST_ARGS)
+
 lint: $(TOOLS_STAMP)
 	$(BIN)/python -m ruff check .
 	$(BIN)/python -m ruff format --check .
@@ -93,17 +97,20 @@ forms: $(TOOLS_STAMP)
 # A copy of what is tested, so that the core in use stays what it is. Python itself is not built with sanitizers: their
 # library has to be there before it. What Python does not free at its end is no leak of ours.
 SANITIZED = mkdir -p build/$(1) && rm -rf build/$(1)/tree && mkdir build/$(1)/tree && \
-  cp -r setup.py pyproject.toml LICENSE p2pledger tests build/$(1)/tree/ && rm -f build/$(1)/tree/p2pledger/_core.*.so && \
+  bash tests/core/copy_sources.sh build/$(1)/tree && \
   cd build/$(1)/tree && P2PLEDGER_SANITIZE=$(2) P2PLEDGER_REQUIRE_CORE=1 $(CURDIR)/$(BIN)/python setup.py -q build_ext --inplace
 PRELOAD = LD_PRELOAD=$$($${CC:-gcc} -print-file-name=$(1)) PYTHONMALLOC=malloc P2PLEDGER_CORE=compiled \
   P2PLEDGER_DATA=$${P2PLEDGER_DATA:-$(CURDIR)/../shared/data}
 
-sanitize: $(TOOLS_STAMP)
+sanitized-core: $(TOOLS_STAMP)
 	@$(call SANITIZED,sanitize,address$(comma)undefined)
+
+# Left out: the reference core and the emulated kernels (slow), which are not built with sanitizers. PYTEST_ARGS="-m ''" runs them.
+sanitize: sanitized-core
 	cd build/sanitize/tree && export ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m pytest tests/core tests/ledger/market/test_bulk_*.py -q \
 	    tests/ledger/market/test_credit.py tests/ledger/market/netting/test_{cycles,on_credit}.py \
-	    -p no:cacheprovider $(PARALLEL) && \
+	    -p no:cacheprovider $(PARALLEL) -m 'not reference_core and not slow' $(PYTEST_ARGS) && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m tests.core.fuzz --seconds $(FUZZ_SECONDS)
 
 walk: $(TOOLS_STAMP)

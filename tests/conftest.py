@@ -1,7 +1,10 @@
 """What all tests share: how hypothesis draws its examples, and where the real data lie."""
 
+import gc
 import os
 import signal
+from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -10,6 +13,9 @@ from hypothesis import HealthCheck, settings
 # A shell that starts a command in the background has it ignore SIGINT, and so would every process that a test starts
 # and means to interrupt. A handler of our own is not inherited: they begin with the default.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# Thousands of collected tests stay to the end. The collector of garbage need not look at them again and again.
+gc.set_threshold(20_000)
 
 # What these say when they fail is as plain as in a test.
 pytest.register_assert_rewrite("tests.node.archive_contract")
@@ -33,8 +39,24 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """The longest test first, so that no core waits for it at the end."""
-    items.sort(key=lambda item: item.path.name != "test_documented_commands.py")
+    """The longest tests first, so that no core waits for them at the end."""
+    items.sort(key=lambda item: (item.path.parent.name != "hosts", item.path.name != "test_documented_commands.py"))
+
+
+def pytest_collection_finish() -> None:
+    gc.collect()
+    gc.freeze()
+
+
+@pytest.fixture
+def one_core() -> Iterator[None]:
+    """Keeps the test and its processes on one core. Miners take every core they get, and starve the other tests."""
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {max(cores)})
+    yield
+    for thread in os.listdir("/proc/self/task"):  # Those that began meanwhile have inherited the limit.
+        with suppress(ProcessLookupError):
+            os.sched_setaffinity(int(thread), cores)
 
 
 @pytest.fixture(scope="session")

@@ -76,6 +76,7 @@ def test_without_a_quorum_both_halves_wait(p2pledger: Command) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("one_core")
 def test_the_chain_with_more_work_wins(p2pledger: Command) -> None:
     done = p2pledger("demo", "--engine", "pow", "--partition", "--seconds", 3, "--rate", 30, "--json")
     assert done.code == 0, done.talk

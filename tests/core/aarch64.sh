@@ -62,9 +62,8 @@ rm -rf tree settings
 mkdir tree settings
 cp "root/usr/lib/python$version/_sysconfigdata__aarch64-linux-gnu.py" settings/
 cd ../..
-cp -r setup.py pyproject.toml README.md LICENSE p2pledger tests "$place/tree/"
+bash tests/core/copy_sources.sh "$place/tree"
 cd "$place/tree"
-rm -f p2pledger/_core.*.so
 env PYTHONPATH="$place/settings" _PYTHON_SYSCONFIGDATA_NAME=_sysconfigdata__aarch64-linux-gnu \
   _PYTHON_HOST_PLATFORM=linux-aarch64 CC=aarch64-linux-gnu-gcc P2PLEDGER_REQUIRE_CORE=1 \
   CFLAGS="-g0 -I$place/root/usr/include/python$version -I$place/root/usr/include" "$host" setup.py -q build_ext --inplace &
@@ -74,7 +73,8 @@ cd "$place"
 "$host" - ../../pyproject.toml >requirements.new <<'END'
 import sys, tomllib
 project = tomllib.load(open(sys.argv[1], "rb"))["project"]
-print(*project["dependencies"], *project["optional-dependencies"]["test"], sep="\n")
+tools = [one for one in project["optional-dependencies"]["test"] if one.startswith(("pytest", "hypothesis"))]
+print(*project["dependencies"], *tools, sep="\n")
 END
 if ! cmp -s requirements.new requirements.txt; then
   echo "make: fetching what p2pledger and its tests import"
@@ -84,13 +84,13 @@ if ! cmp -s requirements.new requirements.txt; then
     --platform manylinux_2_17_aarch64 --platform manylinux_2_28_aarch64 --platform manylinux_2_34_aarch64 ||
     fail "pip cannot fetch the wheels for aarch64; is there a network?"
   # Far faster here than under qemu. Another version of Python than that one compiles for nothing, and does no harm.
-  "$host" -m compileall -q -j 0 "root/usr/lib/python$version" wheels >/dev/null || true
+  "$host" -m compileall -q -j 0 -x '/_?tests?/' "root/usr/lib/python$version" wheels >/dev/null || true
   mv requirements.new requirements.txt
 fi
 
 cd tree
 wait $building
-"$host" -m compileall -q -j 0 p2pledger tests
+"$host" -m compileall -q -j 0 p2pledger tests/core
 
 # The level is asked for by name, so that a core that does not find the instructions is a failure.
 export PYTHONPATH=$place/wheels P2PLEDGER_CORE=compiled P2PLEDGER_LEVEL=sha2 P2PLEDGER_REQUIRE_CORE=1
@@ -106,7 +106,7 @@ known=(
   tests/core/test_ed25519.py::test_{torsion_that_only_the_cofactored_equation_forgives,every_case_alone_and_eight_times}
   tests/core/test_ed25519.py::test_field_operations_at_the_extremes
 )
-"${emulated[@]}" -m pytest -q -p no:xdist -p no:cacheprovider -k 'not reference' "${known[@]}"
+"${emulated[@]}" -m pytest -q -p no:xdist -p no:cacheprovider -o faulthandler_timeout=0 -k 'not reference' "${known[@]}"
 fuzzed=0
 wait $! || fuzzed=$?
 cat ../fuzz.log

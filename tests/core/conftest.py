@@ -15,7 +15,10 @@ except ImportError:
     compiled_core = None
 
 MISSING = "the compiled core is not built here"
-WITNESSES = ["reference", *(["compiled"] if compiled_core is None else compiled_core.levels())]
+WITNESSES = [
+    pytest.param("reference", marks=pytest.mark.reference_core),
+    *(["compiled"] if compiled_core is None else compiled_core.levels()),
+]
 
 
 @pytest.fixture(params=WITNESSES)

@@ -381,14 +381,14 @@ def fuzz(name: str, seed: int, number: int) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="Fuzzes the compiled core beside the reference.")
-    parser.add_argument("--seconds", type=float, default=20.0, help="for all targets together")
+    parser.add_argument("--seconds", type=float, default=20.0, help="of processor time, for all targets together")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--only", default="", help="only the targets whose name contains it")
     arguments = parser.parse_args()
     names = [name for name in TARGETS if arguments.only in name]
     for name in names:
-        end, number = time.monotonic() + arguments.seconds / len(names), 0
-        while time.monotonic() < end:
+        end, number = time.process_time() + arguments.seconds / len(names), 0
+        while time.process_time() < end:
             fuzz(name, arguments.seed, number)
             number += 1
         print(f"fuzz: {name}: {number} rounds from seed {arguments.seed}, none wrong", flush=True)

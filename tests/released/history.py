@@ -12,6 +12,8 @@ import pytest
 REPOSITORY = Path(__file__).resolve().parent.parent.parent
 RELEASED = ("8b1b3a8",)
 """Commits whose users are promised that their programs and their data go on."""
+QUICK_COMPILER = f"""sh -c 'exec {os.environ.get("CC", "gcc")} "$@" -Og -g0' cc"""
+"""Tests ask an earlier core for its answers, not for its speed. These flags come last, so they override its own."""
 
 
 def source_of(commit: str, folder: Path) -> Path:
@@ -40,7 +42,7 @@ def program_of(commit: str) -> Path:
                 subprocess.run(
                     [sys.executable, "setup.py", "-q", "build_ext", "--inplace"],
                     cwd=source,
-                    env={**os.environ, "P2PLEDGER_REQUIRE_CORE": "1"},
+                    env={**os.environ, "P2PLEDGER_REQUIRE_CORE": "1", "CC": QUICK_COMPILER},
                     check=True,
                 )
                 source.rename(kept)

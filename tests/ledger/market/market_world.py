@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Sequence
+from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import TypeVar
@@ -286,6 +287,12 @@ def in_bulk(world: World, operation: Operation | Sequence[Operation], *signers: 
 
 def founded(*, rules_version: int = FIRST_RULES, start_ms: int = START_MS, **parameters: int) -> World:
     """A world with a bond in two registers, a share and three kinds of money, and something in people's hands."""
+    return copy(_founded(rules_version, start_ms, **parameters))
+
+
+@cache
+def _founded(rules_version: int, start_ms: int, **parameters: int) -> World:
+    """Made once. Versions of the state never change, so each copy goes its own way."""
     beginning = replace(genesis(**parameters), time_ms=start_ms)
     world = World(beginning, now_ms=start_ms, rules_version=rules_version)
     security, money = int(AssetKind.SECURITY), int(AssetKind.MONEY)
