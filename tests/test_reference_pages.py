@@ -21,13 +21,13 @@ import typer
 import p2pledger
 from p2pledger.cli.app import app
 from p2pledger.cli.output import ExitCode
-from p2pledger.cluster import directory
+from p2pledger.cluster import directory, institution
 from p2pledger.ledger.market.reading import readers
 from p2pledger.ledger.market.reading.reasons import MEANINGS as MEANINGS_OF_CODES
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.forms import Operation, operation_name
 from p2pledger.primitives.parameters import Parameters
-from p2pledger.server import config
+from p2pledger.server import config, health
 from tests.golden import check_golden
 
 DOCS = Path(__file__).resolve().parent.parent / "docs"
@@ -411,6 +411,8 @@ def readers_table() -> list[str]:
 TABLES = {
     "cluster-files": lambda: files_table(directory),
     "node-files": lambda: files_table(config),
+    "institution-files": lambda: files_table(institution),
+    "node-states": lambda: ["| state | |", *list(files_table(health))[1:]],
     "settings": lambda: fields_table(config.ServerConfig),
     "parameters": lambda: fields_table(Parameters),
     "status-codes": codes_table,
@@ -418,7 +420,7 @@ TABLES = {
 }
 
 
-@pytest.mark.parametrize("page", ["cluster", "market", "node", "protocol"])
+@pytest.mark.parametrize("page", ["cluster", "market", "node", "operators", "protocol"])
 def test_tables_in_pages_are_what_the_code_says(page: str, rewrite: bool) -> None:
     held = (DOCS / f"{page}.md").read_text(encoding="utf-8")
 

@@ -175,6 +175,11 @@ class Institution:
                 hint="Each network needs a directory of its own: p2pledger node init",
                 code="wrong_network",
             )
+        founders = {key.hex() for member in genesis.members for key, _ in member.policy.keys}
+        founders |= {seat.key.hex() for seat in genesis.validators}
+        if network.founding is None and founders & {card.member_key, card.node_key}:
+            what = f"this genesis names the keys of {card.name}, and comes without the founders' signatures"
+            raise InvalidInput(what, hint="Get the file of 'p2pledger genesis assemble'", code="signature_missing")
         if card.has_node:
             has_seat = genesis.validator_set.signer_of(bytes.fromhex(card.node_key)) is not None
             if card.is_validator and not has_seat and genesis.engine == "poa":
@@ -188,10 +193,9 @@ class Institution:
                 write_config(config)
                 Contacts.of(network.nodes, network.height).save(self.folder)
                 write_durably(self.folder / GENESIS_FILE, genesis.encode())
-        if network.founding is not None and (
-            listed := [one for one in network.founding.members if one.name == card.name]
-        ):
-            replace(self, card=replace(card, weight=listed[0].weight)).save_card()
+        for seat in genesis.validators:
+            if seat.key.hex() == card.node_key:  # The proposal for a new key asks for the same weight.
+                replace(self, card=replace(card, weight=seat.weight)).save_card()
         write_durably(self.directory / NETWORK_JSON, network.encode())
         write_durably(self.directory / GENESIS_FILE, genesis.encode())  # Last: with it the directory has everything.
 

@@ -81,8 +81,10 @@ class NetworkFile:
     def _checked(self) -> NetworkFile:
         if not self.nodes:
             raise ValueError("it names no node")
+        agreed = {card.contact for card in self.founding.validators} if self.founding else set()
         for contact in self.nodes:
-            if (contact.signature or contact.time_ms) and not contact.is_signed(self.genesis.network_id):
+            is_of_cluster = self.founding is None and not contact.time_ms and not contact.signature
+            if not (contact in agreed or is_of_cluster or contact.is_signed(self.genesis.network_id)):
                 raise ValueError(f"the address of {contact.name} is not the one that it signed")
         if self.founding is not None:
             if self.founding.genesis.hash != self.genesis.hash:

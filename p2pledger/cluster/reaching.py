@@ -88,6 +88,7 @@ async def reach(institution: Institution, consortium: Consortium, member: str, n
             other = await first_of(others, abroad, others)
             if other is None and client is not None and health.state in ("waiting", "catching_up"):
                 client = None  # Its books are old, and would be taken for those of today.
+                failures.insert(0, CannotConnect(f"{health.state}: {health.sentence}", where=card.name))
             client = other or client
         if client is None:
             raise _failure(institution, failures)
@@ -111,5 +112,5 @@ def _failure(institution: Institution, failures: Sequence[P2PLedgerError]) -> P2
             failure.hint = f"{institution.card.name} has to be voted in first (docs/operators.md)"
             return failure
     why = " | ".join(f"{failure.where}: {failure.why or failure.what}" for failure in failures[:4])
-    hint = "Start yours with: p2pledger node run" if institution.card.has_node else "Get a newer network file"
+    hint = "Look at yours with: p2pledger node status" if institution.card.has_node else "Get a newer network file"
     return CannotConnect("no node answers", where=str(institution.directory), why=why, hint=hint)

@@ -172,6 +172,8 @@ class Peer:
         self._reviewed: tuple[int, bytes, int] = (-1, b"", 0)
         """The final height, the root of table GOVERNANCE and the epoch, when the sessions were last looked at."""
         self._refused_questions = 0
+        self.is_introduced: Callable[[bytes], bool] = lambda key: False
+        """Whether the shell knows a key as that of a validator, while the state here is too old to know it."""
         self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
         """Queries about the machine, not the ledger, by kind: the shell answers them."""
         self.now_ms = 0
@@ -216,6 +218,8 @@ class Peer:
 
     def admit(self, identity: Identity) -> tuple[str, str] | None:
         """None if this identity is welcome, else a code and a sentence for *refuse*."""
+        if identity.role == OBSERVER and self.is_introduced(identity.node_key):
+            return None
         refusal = self._admission.judge(identity)
         if refusal is None and identity.role == OBSERVER:
             # An observer gets every block, and keeps it.

@@ -28,12 +28,13 @@ class Attendant:
         self._peer = peer
         self._config = config
         self._journal = journal
-        self.exchange = Exchange(peer, config, journal, now_ms)
-        self._monitor = Monitor(peer, config, may_vote=may_vote, least_height=self.exchange.contacts.height)
+        self._exchange = Exchange(peer, config, journal, now_ms)
+        self._monitor = Monitor(peer, config, may_vote=may_vote, least_height=self._exchange.contacts.height)
         journal.listeners.append(self._monitor.heard)
         peer.node.is_read_only = config.read_only
         peer.node.mempool.capacity_bytes = config.mempool_bytes
-        peer.shell_queries |= {"contacts": self.exchange.answer, "health": self._answer}
+        peer.is_introduced = self._exchange.is_introduced
+        peer.shell_queries |= {"contacts": self._exchange.answer, "health": self._answer}
 
     def _answer(self, query: Query) -> Answer:
         return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))
@@ -49,8 +50,8 @@ class Attendant:
                 return Sample(monitor.health(), peer.status(), server.stats(), header, monitor.logged, directory)
 
             await nursery.start(serve_metrics, self._config.metrics, sample)
-        if self.exchange.asks:
-            nursery.start_soon(self.exchange.run, server.set_peers)
+        if self._exchange.asks:
+            nursery.start_soon(self._exchange.run, server.set_peers)
             nursery.start_soon(self._log_changes)
 
     async def _log_changes(self) -> None:

@@ -107,7 +107,7 @@ class Contact:
 class Contacts:
     """The contacts of one node, by key.
 
-    ``height`` is where the network stood when the node joined. Below it, the node's own state may not know today's
+    ``height`` is where the network stood when they were saved. Below it, the node's own state may not know today's
     validators, so it talks to its contacts whatever that state says. It still checks every block.
     """
 

@@ -20,7 +20,6 @@ import trio
 
 from p2pledger.api.connection import RequestFailed
 from p2pledger.api.questions import Questions
-from p2pledger.network.effects import CLIENT, Identity
 from p2pledger.network.peer import Peer
 from p2pledger.network.transport import Address
 from p2pledger.primitives.blocks import Block
@@ -83,17 +82,17 @@ class Exchange:
             own = self.contacts.by_key[self._key] = own.signed(peer.node.keypair, self._network_id)
             self._own = (own.values(),)
 
-    def admit(self, identity: Identity) -> tuple[str, str] | None:
-        """As the peer, but a node that has just joined also talks to validators that its state does not know yet."""
-        if identity.role != CLIENT and identity.node_key != self._key and self._is_introduced(identity.node_key):
-            return None
-        return self._peer.admit(identity)
-
-    def _is_introduced(self, key: bytes) -> bool:
+    def is_introduced(self, key: bytes) -> bool:
+        """Whether this is a contact that the node's state is too old to judge."""
         return self._peer.final_height < self.contacts.height and key in self.contacts.by_key
 
     def _counts(self, key: bytes) -> bool:
-        return self._is_introduced(key) or self._peer.node.is_validator(key)
+        """Whether it is a validator of this epoch or of a later one."""
+        node = self._peer.node
+        if self.is_introduced(key) or node.validators.signer_of(key) is not None:
+            return True
+        before = node.validators_of(max(0, node.validators.epoch - 1))
+        return node.is_validator(key) and (before is None or before.signer_of(key) is None)
 
     def answer(self, query: Query) -> Answer:
         """The query ``contacts``: none or the asker's own comes in, all signed ones go out."""
@@ -114,7 +113,9 @@ class Exchange:
         """Until it is cancelled. NodeStopped if more validators than can be faulty have another state root."""
         peer, asked, epoch, turns = self._peer, set[int](), -1, count()
         for number in count():
-            if epoch != peer.node.validators.epoch:
+            # In an old state the validators of today look like strangers.
+            is_current = bool(peer.nodes) and not peer.catching_up and peer.final_height >= self.contacts.height
+            if is_current and epoch != peer.node.validators.epoch:
                 epoch = peer.node.validators.epoch
                 self._forget_leavers()
             await self._save()
@@ -123,7 +124,7 @@ class Exchange:
             # With seeds a node chooses its neighbours itself.
             set_peers(self._config.peer_addresses if self._config.seeds else known)
             sessions = {one.number: key for key, one in peer.nodes.items() if key in known and one.has_spoken}
-            if sessions and not peer.catching_up:
+            if sessions and is_current:
                 due = {key for session, key in sessions.items() if session not in asked}
                 asked = set(sessions)
                 seats = {seat.key for seat in peer.node.validators.members} - {self._key}
@@ -137,18 +138,16 @@ class Exchange:
             await trio.sleep(_ROUND_S)
 
     def _forget_leavers(self) -> None:
-        """Only once it has caught up: in an old state, validators of today look like strangers."""
-        peer = self._peer
-        if peer.nodes and not peer.catching_up:
-            kept = self.contacts.by_key.items()
-            self.contacts.by_key = {key: one for key, one in kept if key == self._key or self._counts(key)}
+        known = self.contacts.by_key.items()
+        self.contacts.by_key = {key: one for key, one in known if key == self._key or self._counts(key)}
 
     async def _save(self) -> None:
         if self.contacts.by_key == self._saved:
             return
         self._saved = dict(self.contacts.by_key)
+        height = max(self.contacts.height, self._peer.final_height)
         try:
-            await trio.to_thread.run_sync(Contacts(self._saved, self.contacts.height).save, self._config.directory)
+            await trio.to_thread.run_sync(Contacts(self._saved, height).save, self._config.directory)
         except OSError as error:  # It asks again after its next start.
             self._journal.write("error", "contacts_not_written", (("sentence", error.strerror or str(error)),))
 

@@ -26,7 +26,7 @@ __all__ = ["HEALTHY", "STATES", "Health", "Monitor"]
 
 HEALTHY: Final = ("voting", "following")
 STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", "stalled")
-_NOT_ADMITTED: Final = ("stranger", "not_a_validator", "not_entitled")
+_NOT_ADMITTED: Final = ("stranger", "not_a_validator", "not_entitled", "expelled")
 _REFUSAL_HOLDS_S: Final = 15.0
 _STALLED_S: Final = 30.0
 _SLACK_BLOCKS: Final = 8
@@ -95,7 +95,9 @@ class Monitor:
         key, height = node.keypair.public_key, node.final_height
         has_seat = node.validators.signer_of(key) is not None
         stuck_s = self._stuck_s()
-        if not heard and trio.current_time() - self._refused_s < _REFUSAL_HOLDS_S:
+        if heard:
+            self._refused_s = float("-inf")
+        if trio.current_time() - self._refused_s < _REFUSAL_HOLDS_S:
             return "waiting", "the validators do not admit this node until it is voted in"
         if heard and network_height - height > (_SLACK_BLOCKS if self._has_caught_up else 0):
             return "catching_up", f"height {height:,} of {network_height:,} ({100 * height // network_height} %)"

@@ -204,7 +204,7 @@ class _Node:
         sessions = Sessions(
             LocalEnd(genesis.hash, self.keypair, VALIDATOR if self._may_produce else OBSERVER, self.config.name),
             NodeCertificate.fresh(),
-            admit=peer.admit if attendant is None else attendant.exchange.admit,
+            admit=peer.admit,
             deliver=driver.deliver,
             log=journal.write,
             clock_us=None if tracer is None else clock_us,
