@@ -136,6 +136,14 @@ class VotingTalk(Talk):
                 proved, certificate = len(blocks), closed[1]
             if proved and node.retention.keeps_turns and node.epochs.after(height) > node.epochs.after(height - 1):
                 break  # With a finalisation of each epoch the other node can record its turns, too.
+        for count in range(len(blocks), 0, -1) if not proved else ():
+            # No block of a whole epoch has a finalisation of its own: only the blocks that closed it prove them.
+            height = first + count - 1
+            is_boundary = height == node.epochs.last_height(node.epochs.after(height - 1))
+            if is_boundary and (closed := node.retention.closing(height)) is not None:
+                blocks = blocks[:count] + closed[0]
+                proved, certificate = len(blocks), closed[1]
+                break
         if proved:
             self._host.send(session, Chain(tuple(blocks[:proved]), certificate))
         self._host.send(session, self._host.standing())

@@ -35,6 +35,10 @@ class Retention:
         """The encoded proof of the validators of an epoch."""
         return None
 
+    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
+        """As ``Node.closing``, for an earlier epoch whose closing blocks have not been cleaned away yet."""
+        return None
+
     def want_turns(self) -> None:
         """Somebody needs turns that are missing: they are worth executing old blocks again."""
 

@@ -11,6 +11,7 @@ import trio
 
 from p2pledger.ledger.snapshot import MAX_CHUNK_BYTES
 from p2pledger.node.retention import Retention
+from p2pledger.primitives.blocks import Block
 from p2pledger.server.archive import StoreArchive
 from p2pledger.storage.errors import DamagedStore
 from p2pledger.storage.snapshots import Snapshots, chunk_at
@@ -51,6 +52,20 @@ class RetainingArchive(StoreArchive, Retention):
 
     def turn(self, epoch: int) -> bytes | None:
         return self._held("turn", epoch) or self._store.turn(epoch)
+
+    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
+        last = self._store.block_at(height)
+        if last is None:
+            return None
+        header = Block.decode(last.data).header
+        certificate = self._store.finalisation_after(header.epoch, header.view)
+        if certificate is None:
+            return None
+        blocks, wanted = list[bytes](), certificate.block
+        while (stored := self._store.block(wanted)) is not None and stored.height > height:
+            blocks.append(stored.data)
+            wanted = Block.decode(stored.data).header.parent
+        return (blocks[::-1], certificate.data) if wanted == last.id else None
 
     def want_turns(self) -> None:
         self.turns_wanted.set()

@@ -568,6 +568,12 @@ class Store:
         )
         return None if row is None else _certificate(row)
 
+    def finalisation_after(self, epoch: int, view: int) -> CertificateRecord | None:
+        """The first finalisation of an epoch in the 256 views after this one."""
+        sql = CERTIFICATES.select + "WHERE kind = ? AND view > ? AND view <= ? AND epoch = ? ORDER BY view LIMIT 1"
+        row = self._reader.row(sql, (int(VoteKind.FINALISE), to_u64(view), to_u64(view + 256), to_u64(epoch)))
+        return None if row is None else _certificate(row)
+
     def verify(self) -> Iterator[Finding]:
         """Read every row of both files and yield what is wrong. Commits may go on meanwhile."""
         yield from findings_of(self._votes)
