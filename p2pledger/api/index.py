@@ -127,6 +127,7 @@ async def _opened(client: Connection, kind: type[_IndexT], patience_s: float = 0
     while True:
         refusal: Exception = CannotConnect("no node is running")
         answered, is_starting = 0, False
+        of_index: Exception | None = None
         for place in client.places():
             try:
                 asking = await client.beside(Questions, place)
@@ -134,7 +135,11 @@ async def _opened(client: Connection, kind: type[_IndexT], patience_s: float = 0
                     port = await asking.index_port()
                 finally:
                     asking.hang_up()
-                return await client.beside(kind, Place(place.host, port, asking.node.node_key))
+                try:
+                    return await client.beside(kind, Place(place.host, port, asking.node.node_key))
+                except (CannotConnect, NodeRefused) as error:
+                    error.hint = "Open its port, or wait: an index that is behind does not know later members"
+                    of_index = error
             except RequestFailed as error:
                 if error.code not in ("no_index", "index_starting"):
                     raise
@@ -145,5 +150,5 @@ async def _opened(client: Connection, kind: type[_IndexT], patience_s: float = 0
                 refusal = refusal if answered else error
         is_away = 0 < answered < len(client.genesis.validators)
         if not (is_starting or (is_away and trio.current_time() < until)):
-            raise refusal
+            raise of_index or refusal
         await trio.sleep(_PAUSE_S)

@@ -109,7 +109,8 @@ def show(
 
     from p2pledger.cli.contents import kept_block, taken_in, transactions_of
     from p2pledger.cli.names import known_names
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.cluster.remote import Remote, table_rows
+    from p2pledger.ledger.tables import Table, ValidatorsRow
     from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.blocks import Block
     from p2pledger.primitives.names import asset_text
@@ -117,11 +118,16 @@ def show(
 
     remote = Remote(directory)
     consortium = remote.consortium
+    seats = {seat.key: seat.name for seat in consortium.genesis.validators}
 
     async def run() -> tuple[BlockAnswer, Block, int, list[Ended], Names, list[SettledLine]]:
         async with remote.connect(reader, node) as client:
             answer = await client.block(height)
             found = Block.decode(answer.block)
+            if height and found.header.proposer not in seats:
+                _, tables = await table_rows(client, (Table.VALIDATORS,))
+                for row in tables[Table.VALIDATORS].values():
+                    seats.update({seat.key: seat.name for seat in ValidatorsRow.decode(row).members})
             before_ms = 0
             if height and (below := await kept_block(client, height - 1)):
                 before_ms = Block.decode(below.block).header.time_ms
@@ -150,7 +156,7 @@ def show(
         for line in settled
     ]
     header = found.header
-    seat = next((seat.name for seat in consortium.genesis.validators if seat.key == header.proposer), "nobody")
+    seat = seats.get(header.proposer, "nobody")
     if as_json:
         emit(
             "p2pledger.block/1",

@@ -60,8 +60,9 @@ class Founding:
         """``head`` needs name and time_ms; the rest has defaults. BadConfiguration unless it gives a genesis."""
         require_known(head, _HEAD, "field")
         for name, kind in _HEAD.items():
-            value: Any = head.get(name, None if name in ("name", "time_ms") else kind())
-            if type(value) is not kind or not (value.isprintable() if kind is str else 0 <= value < 2**63):
+            value = head.get(name, None if name in ("name", "time_ms") else kind())
+            fits = 0 <= value < 2**63 if isinstance(value, int) else str(value).isprintable()
+            if type(value) is not kind or not fits:
                 wanted = "a text in one line" if kind is str else "a whole number that is not negative"
                 raise BadConfiguration(f"{name} is missing" if value is None else f"{name} must be {wanted}")
         require_known(parameters, asdict(Parameters()), "parameter")

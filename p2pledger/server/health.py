@@ -115,8 +115,11 @@ class Monitor:
         if self._config.read_only:
             return "following", "it checks every block, takes no submission and never votes"
         if genesis.engine in AGREEING and not has_seat:
+            before = node.validators_of(max(0, node.validators.epoch - 1))
+            if before is not None and before.signer_of(key) is not None:
+                return "waiting", "its seat has ended; only a new vote gives it one"
             if node.is_validator(key):
-                return "waiting", "it has no seat in this epoch; a vote on its seat takes effect with an epoch"
+                return "waiting", "it was voted in; its seat begins with a later epoch"
             return "waiting", "it has no seat until it is voted in"
         if genesis.engine in ("pos", "dpos") and node.final_version.get(Table.STAKED, key) is None:
             return "following", "it produces no blocks, since nothing is staked on its key"

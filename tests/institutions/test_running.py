@@ -138,6 +138,7 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     vote_in(market, "A", "BA")
     eventually(lambda: market.healthy("B")["validators"] == 1)
     eventually(lambda: "B" in [one.name for one in Institution.load(market.home / "A").contacts()])
+    eventually(lambda: "its seat has ended" in market.said("A"))
     market.stop("A")
     invitation = market.home / "later.json"
     assert market.at("B", "node", "invite", invitation)["nodes"] == ["B"]
@@ -151,6 +152,7 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     assert [market.healthy(name)["state"] for name in "RS"] == ["following"] * 2
     assert "state_synced" in market.said("S")
     pay(market, "A", "A", "R", 3)
+    assert market.at("B", "block", "show", market.healthy("B")["height"])["proposer"] == "B"
     pay(market, "R", "R", "B", 1)  # Its own node takes nothing, so this goes to B.
     assert "takes no submissions" in market.tried("R", "tx", "transfer", "R", "B", CASH, 1, "--node", "R").talk
     with sync.connect(market.home / "S") as ledger:
