@@ -22,6 +22,7 @@ AddressOption = Annotated[str, typer.Option("--address", metavar="HOST:PORT", he
 ListenOption = Annotated[
     str, typer.Option("--listen", metavar="HOST:PORT", help="Where the node listens; its address if not given.")
 ]
+EncryptOption = Annotated[bool, typer.Option("--encrypt", help="Protect the new keys by passphrases.")]
 MemberKeyOption = Annotated[
     Path | None, typer.Option("--member-key", metavar="FILE", help="An existing key file to use as the member key.")
 ]
@@ -46,7 +47,7 @@ def init(
     ] = "",
     index: Annotated[bool, typer.Option("--index", help="Keep an index, for the past, reports and explorer.")] = False,
     member_key: MemberKeyOption = None,
-    encrypt: Annotated[bool, typer.Option("--encrypt", help="Protect the new keys by passphrases.")] = False,
+    encrypt: EncryptOption = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
@@ -262,6 +263,7 @@ def restore(
     address: AddressOption = "",
     listen: ListenOption = "",
     member_key: MemberKeyOption = None,
+    encrypt: EncryptOption = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
@@ -272,7 +274,9 @@ def restore(
     """
     from p2pledger.cluster import backups
 
-    institution, height = backups.restore(file, directory, address=address, listen=listen, member_key=member_key)
+    institution, height = backups.restore(
+        file, directory, address=address, listen=listen, member_key=member_key, encrypt=encrypt
+    )
     if institution.card.is_member and member_key is None:
         say(f"the member key is not here: put it at {institution.member_key_file}, or replace it (docs/keys.md)")
     _tell_new_key("restore", institution, as_json, height=height)
@@ -280,12 +284,14 @@ def restore(
 
 @app.command()
 @command
-def rekey(directory: InstitutionOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
+def rekey(
+    encrypt: EncryptOption = False, directory: InstitutionOption = DEFAULT_DIRECTORY, as_json: JsonOption = False
+) -> None:
     """Give a stopped node a new key, which has to be voted in. Its blocks stay."""
     from p2pledger.cluster import backups
     from p2pledger.cluster.institution import Institution
 
-    _tell_new_key("rekey", backups.rekey(Institution.load(directory)), as_json)
+    _tell_new_key("rekey", backups.rekey(Institution.load(directory), encrypt=encrypt), as_json)
 
 
 @app.command()

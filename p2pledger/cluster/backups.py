@@ -22,6 +22,7 @@ from typing import IO, Final
 
 from p2pledger.cluster.consortium import load_genesis
 from p2pledger.cluster.institution import Institution, filling
+from p2pledger.cluster.keyfiles import KeyFile
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.server.config import (
@@ -34,6 +35,7 @@ from p2pledger.server.config import (
 )
 from p2pledger.server.contacts import Contacts, host_and_port
 from p2pledger.server.original import mark_original
+from p2pledger.signers.passphrases import for_new_key
 from p2pledger.storage.copies import checked_height, copy_database, hand_over
 from p2pledger.storage.files import remove_durably, sync_directory
 from p2pledger.storage.tables import CHAIN_FILE, VOTES_FILE
@@ -106,7 +108,13 @@ def _add(archive: zipfile.ZipFile, name: Path, file: IO[bytes]) -> None:
 
 
 def restore(
-    path: Path, directory: Path, *, address: str = "", listen: str = "", member_key: Path | None = None
+    path: Path,
+    directory: Path,
+    *,
+    address: str = "",
+    listen: str = "",
+    member_key: Path | None = None,
+    encrypt: bool = False,
 ) -> tuple[Institution, int]:
     """An institution in a new directory, with a new node key; and the height that it has.
 
@@ -130,7 +138,7 @@ def restore(
         institution.member_key_file.parent.mkdir(mode=0o700)
         if member_key is not None:
             institution.take_member_key(member_key)
-        return rekey(institution), height
+        return rekey(institution, encrypt=encrypt), height
 
 
 def _unpack(path: Path, directory: Path) -> None:
@@ -155,7 +163,7 @@ def _unpack(path: Path, directory: Path) -> None:
             sync_directory(directory / parent)
 
 
-def rekey(institution: Institution) -> Institution:
+def rekey(institution: Institution, *, encrypt: bool = False) -> Institution:
     """Gives a stopped node a new key, and keeps its blocks. The old key and vote log move to ``retired-*/``.
 
     If it is interrupted, the node cannot vote with the old key, and calling it again finishes the work.
@@ -163,6 +171,7 @@ def rekey(institution: Institution) -> Institution:
     folder, network_id = institution.folder, load_genesis(institution.directory).network_id
     keypair, old_key = Keypair.from_seed(os.urandom(32)), institution.card.node_key
     with institution.stopped():
+        passphrase = for_new_key(folder / KEY_FILE) if encrypt else None
         contacts = Contacts.load(folder) or Contacts()
         if old := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*")]:
             retired = Path(mkdtemp(prefix=f"retired-{old_key[:8]}-", dir=folder))
@@ -176,6 +185,9 @@ def rekey(institution: Institution) -> Institution:
         hand_over(folder, network_id, keypair.public_key)
         institution = replace(institution, card=replace(institution.card, node_key=keypair.public_key.hex()))
         institution.save_card()
-        write_keypair(folder, keypair)
+        if encrypt:
+            KeyFile(folder.name, keypair).save(folder / KEY_FILE, passphrase)
+        else:
+            write_keypair(folder, keypair)
         mark_original(folder)
     return institution

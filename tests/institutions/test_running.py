@@ -27,7 +27,7 @@ from tests.institutions.market import PATIENCE_S, Market
 
 CASH = "EUR@BANK"
 KEEPER = ("--role", "bank", "--role", "depository", "--register", "BANK")
-QUICK = ("--set", "epoch_blocks=4", "--set", "view_timeout_ms=300")
+QUICK = ("--set", "epoch_blocks=4", "--set", "view_timeout_ms=500")
 
 
 def eventually(holds: Callable[[], object]) -> None:
