@@ -63,6 +63,9 @@ def genesis_step(genesis: Genesis) -> Step:
 def _anchor_step(genesis: Genesis, store: Store) -> Step:
     """The snapshot that a pruned store stands on. The blocks below it are checked by their hashes."""
     height = store.anchor_height
+    if height == store.final_height:
+        hint = "Let the node run until it has fetched the next block"
+        raise PeerFault(f"no stored block certifies snapshot {height} yet", hint=hint, code="no_certificate")
     snapshots = Snapshots(store.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
     validators = ValidatorChain(genesis) if genesis.engine == _SIGNED_BY_VOTES else None
     version = proved_state(store, snapshots, height, validators)

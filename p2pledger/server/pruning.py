@@ -65,7 +65,7 @@ class Pruner:
     def prune(self) -> int:
         """Delete what ``keep_blocks`` and the snapshots allow; how many blocks that were.
 
-        P2PLedgerError ``pruning_refused`` where the proof fails. Then nothing is deleted.
+        P2PLedgerError ``pruning_refused`` or ``pruning_waits`` where the proof fails. Then nothing is deleted.
         """
         store, keep = self._store, self._config.keep_blocks
         if not keep:
@@ -85,7 +85,8 @@ class Pruner:
             raise P2PLedgerError(
                 f"nothing is pruned, since the snapshot of height {anchor} cannot replace the blocks below it",
                 why=str(error),
-                code="pruning_refused",
+                # While a node catches up, the certificate comes after the blocks that it proves.
+                code="pruning_waits" if error.code == "no_certificate" else "pruning_refused",
             ) from None
         try:
             while store.first_height < below:
@@ -152,4 +153,4 @@ async def in_background(work: Callable[[], int | None], store: Store, journal: J
             heights = (("first_height", store.first_height), ("anchor_height", store.anchor_height))
             journal.write("info", "pruned", (("blocks", blocks), *heights))
     except P2PLedgerError as error:
-        journal.write("error", error.code, (("sentence", str(error)),))
+        journal.write("info" if error.code == "pruning_waits" else "error", error.code, (("sentence", str(error)),))

@@ -49,7 +49,7 @@ from p2pledger.server.pruning import prune_directory
 from p2pledger.server.retention import RetainingArchive
 from p2pledger.server.snapshots import with_snapshot
 from p2pledger.storage.snapshots import Snapshots
-from tests.released.history import RELEASED, environment_of, program_of
+from tests.released.history import RELEASED, environment_of, source_of
 from tests.server.grown import (
     GENESIS,
     NEWCOMER,
@@ -282,8 +282,9 @@ def test_a_released_program_reads_an_archive_and_refuses_a_pruned_store(tmp_path
         "import sys, pathlib, p2pledger.storage.store as s; print(*s.verify_directory(pathlib.Path('.'), name='x'))"
     )
 
+    old = {**os.environ, **environment_of(source_of(RELEASED[0], tmp_path / "old")), "P2PLEDGER_CORE": "reference"}
+
     def said() -> str:
-        old = {**os.environ, **environment_of(program_of(RELEASED[0]))}
         done = subprocess.run(
             [sys.executable, "-c", script], env=old, cwd=config.directory, capture_output=True, check=False
         )

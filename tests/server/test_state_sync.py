@@ -1,11 +1,14 @@
 """A new node starts from a peer's snapshot, over real sockets, and believes none of it."""
 
+import os
 import shutil
 import socket
 import sqlite3
+import sys
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -13,13 +16,14 @@ import pytest
 import trio
 import trio.testing
 
-from p2pledger.api.client import RequestFailed
+from p2pledger.api.client import Client, RequestFailed
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.server import serve
 from p2pledger.server.config import PeerAddress, ServerConfig
 from p2pledger.server.journal import Journal
 from p2pledger.server.state_sync import StateSync
 from p2pledger.storage.snapshots import Snapshots
+from tests.released.history import RELEASED, environment_of, source_of
 from tests.server.grown import (
     FOUNDER,
     GENESIS,
@@ -36,7 +40,7 @@ from tests.server.grown import (
     until,
 )
 from tests.server.liar import flipped, lying
-from tests.server.small_node import make_directory, node_key
+from tests.server.small_node import BANK_KEY, make_directory, node_key, open_books
 
 
 def newcomer(root: Path, *peers: PeerAddress, index: int = NEWCOMER) -> ServerConfig:
@@ -180,3 +184,23 @@ async def test_an_archive_of_an_older_program_rebuilds_its_turns_when_asked(tmp_
         config = newcomer(tmp_path, address_of(validator))
         async with started(config):
             assert events(config, "state_synced")
+
+
+@pytest.mark.slow
+async def test_a_released_peer_is_named_as_too_old_and_gives_blocks(tmp_path: Path) -> None:
+    peer = make_directory(tmp_path, GENESIS, FOUNDER)
+    old = {**os.environ, **environment_of(source_of(RELEASED[0], tmp_path / "old")), "P2PLEDGER_CORE": "reference"}
+    with trio.fail_after(120):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(
+                partial(trio.run_process, [sys.executable, "-m", "p2pledger.server", peer.directory], env=old)
+            )
+            await until(lambda: (peer.directory / "node.log").exists() and events(peer, "listening"))
+            place = "127.0.0.1", events(peer, "listening")[0]["port"]
+            async with Client.connect(*place, GENESIS, BANK_KEY) as client:
+                await open_books(client, GENESIS)
+            config = newcomer(tmp_path, PeerAddress(node_key(FOUNDER).public_key.hex(), *place))
+            async with started(config) as node:
+                await until(lambda: node.standing().height >= 3)
+            nursery.cancel_scope.cancel()
+    assert "too old" in events(config, "state_sync_fallback")[0]["sentence"]
