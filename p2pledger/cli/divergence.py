@@ -121,7 +121,7 @@ def compare_stores(genesis: Genesis, one: Path, other: Path) -> Divergence:
             return Divergence(common_height)
         if len({step.block.header.parent for step in rivals}) != 1:
             hint = "Take the store of an archive node from each side"
-            raise InvalidInput("the stores keep no block in common", hint=hint, code="pruned")
+            raise InvalidInput("a store is pruned too far to tell where the chains part", hint=hint, code="pruned")
         sides = [_side(genesis, *parts) for parts in zip(paths, stores, rivals, walks, strict=True)]
     chosen = _chosen(genesis.engine, sides)
     return Divergence(

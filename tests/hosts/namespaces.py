@@ -117,7 +117,10 @@ class Host:
 
     def _open(self, command: Sequence[object], **streams: Any) -> subprocess.Popen[str]:
         words, names = [str(word) for word in command], environment(PATH=_PATH)
-        process = subprocess.Popen(words, stdin=subprocess.PIPE, text=True, env=names, process_group=0, **streams)
+        # In a session of its own: Ctrl-C reaches only the test, and a wire does not queue behind busy nodes.
+        process = subprocess.Popen(
+            words, stdin=subprocess.PIPE, text=True, env=names, start_new_session=True, **streams
+        )
         self._processes.append(process)
         return process
 
