@@ -22,22 +22,25 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.dates import time_text
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.forms import operation_name
 from p2pledger.primitives.forms_text import Names, operation_plain
 from p2pledger.primitives.hashing import DRAFT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair, verify
+from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.shown import html_table, visible
-from p2pledger.primitives.transactions import Operation, Transaction
+from p2pledger.primitives.transactions import Operation, Transaction, decode_operation
 from p2pledger.storage.files import write_durably
 
-__all__ = ["MAX_DRAFT_BYTES", "Draft", "aligned", "operation_rows"]
+__all__ = ["MAX_DRAFT_BYTES", "Draft", "agreed_drafts", "aligned", "operation_rows", "require_shown"]
 
 MAX_DRAFT_BYTES: Final = 262_144
 _HEAD: Final = b"p2pledger draft\n"
 _HASH_BYTES: Final = 32
 _VERSION: Final = 1
+_WITH_POSTED: Final = 2
 _MOST: Final = 4_096
 """Accounts that are asked, and signatures."""
 
@@ -46,7 +49,7 @@ class Draft:
     """A transaction that collects signatures, in a file that goes from one signer to the next.
 
     ``asked``: the accounts that have to sign, with their policies. ``names``: in which words ``text`` speaks. ``sign``
-    and ``merge`` change it, and return it.
+    and ``merge`` change it, and return it. ``posted``: the drafts on the ledger that it signs by their identifiers.
     """
 
     def __init__(
@@ -55,10 +58,13 @@ class Draft:
         asked: Mapping[bytes, Policy],
         signatures: Mapping[bytes, bytes] | None = None,
         names: Names | None = None,
+        *,
+        posted: Iterable[PostDraft] = (),
     ) -> None:
         self.transaction = transaction
         self.asked = dict(asked)
         self.names = names or Names()
+        self.posted = tuple(posted)
         self._signatures: dict[bytes, bytes] = {}
         self._add(signatures or {})
 
@@ -147,6 +153,12 @@ class Draft:
         rows = [("transaction", self.id.hex()), ("valid until", f"height {body.valid_until:,}")]
         rows.append(("fee", f"at most {body.max_fee:,}, paid by {self._name(body.fee_payer)}"))
         rows += operation_rows(body.operations, self.names)
+        for identifier, post, operations in agreed_drafts(self):
+            if post is None:
+                rows.append(("WARNING", f"this agrees to draft {identifier.hex()}, whose content is not shown"))
+            else:
+                rows.append(("agrees to", f"draft {identifier.hex()}, until {time_text(post.expires_ms)}"))
+                rows += [(f"   {what}", said) for what, said in operation_rows(operations, self.names)]
         signed = [self._name(account) for account, policy in self.asked.items() if self._has(policy)]
         return [*rows, ("signed by", ", ".join(signed) or "nobody"), ("missing", ", ".join(self.missing) or "nobody")]
 
@@ -158,7 +170,8 @@ class Draft:
     def encode(self) -> bytes:
         """The bytes of its file."""
         asked = [(account, policy.values()) for account, policy in self.asked.items()]
-        content = encode((_VERSION, self.transaction.encode(), asked, sorted(self._signatures.items())))
+        values = self.transaction.encode(), asked, sorted(self._signatures.items())
+        content = encode((_WITH_POSTED, *values, encoded(self.posted)) if self.posted else (_VERSION, *values))
         return _limited(_HEAD + tagged_hash(DRAFT_TAG, content) + content)
 
     @classmethod
@@ -172,16 +185,20 @@ class Draft:
             hint = "Ask for it again, and open it with nothing but p2pledger: an editor saves it as text"
             raise InvalidInput("this draft is not what was saved", hint=hint, code="damaged_draft")
         try:
-            fields = Fields(decode(content, limit_bytes=len(content), what="draft"), what="draft", count=4, version=1)
+            values = decode(content, limit_bytes=len(content), what="draft")
+            has_posted = isinstance(values, tuple) and len(values) == 5
+            count, version = (5, _WITH_POSTED) if has_posted else (4, _VERSION)
+            fields = Fields(values, what="draft", count=count, version=version)
             body = fields.binary("transaction")
             transaction = Transaction.read(decode(body, limit_bytes=len(body), what="transaction"))
             asked = {key: Policy.decode(row.value()) for key, row in _rows(fields, "asked")}
             signatures = {key: row.binary("signature", 64) for key, row in _rows(fields, "signatures")}
             if list(signatures) != sorted(signatures) or next(iter(asked), b"") != transaction.fee_payer:
                 raise PeerFault("signatures or accounts are out of order", code="malformed")
+            posted = _posted(fields) if has_posted else []
         except PeerFault as fault:
             raise InvalidInput("this draft cannot be read", why=str(fault), code=fault.code) from None
-        return cls(transaction, asked, signatures, names)
+        return cls(transaction, asked, signatures, names, posted=posted)
 
     def save(self, path: str | Path) -> None:
         """Writes its file, whole or not at all, in the place of one that is there."""
@@ -206,6 +223,28 @@ class Draft:
             raise
 
 
+def agreed_drafts(draft: Draft) -> Iterator[tuple[bytes, PostDraft | None, list[Operation]]]:
+    """Each posted draft that this one signs, with its operations. None where the file has nothing of that hash."""
+    own = draft.transaction.operations
+    known = {one.id: one for one in (*draft.posted, *own) if isinstance(one, PostDraft)}
+    for identifier in dict.fromkeys(one.draft for one in own if isinstance(one, SignDraft)):
+        try:
+            operations = list(map(decode_operation, known[identifier].operations))
+        except (KeyError, PeerFault):
+            yield identifier, None, []
+        else:
+            yield identifier, known[identifier], operations
+
+
+def require_shown(draft: Draft) -> None:
+    """InvalidInput ``unseen_draft`` if its signers could not read all that they would agree to."""
+    for identifier, post, _ in agreed_drafts(draft):
+        if post is None:
+            what = "this agrees to a posted draft without showing its content"
+            hint = f"Ask for the file of: p2pledger draft sign {identifier.hex()} WHO --draft FILE"
+            raise InvalidInput(what, hint=hint, code="unseen_draft")
+
+
 def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[str, str]]:
     """Each operation and each of its fields: what it is, and what it says."""
     rows = []
@@ -226,6 +265,14 @@ def _limited(data: bytes) -> bytes:
         why = f"it would have more than {MAX_DRAFT_BYTES:,} bytes"
         raise InvalidInput("this is no draft", why=why, code="too_large")
     return data
+
+
+def _posted(fields: Fields) -> list[PostDraft]:
+    found = fields.binaries("posted", most=_MOST)
+    posted = [one for one in map(decode_operation, found) if isinstance(one, PostDraft)]
+    if not 0 < len(posted) == len(found):
+        raise PeerFault("posted is not a list of post_draft operations", code="malformed")
+    return posted
 
 
 def _rows(fields: Fields, name: str) -> list[tuple[bytes, Fields]]:

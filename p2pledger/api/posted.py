@@ -133,9 +133,8 @@ class PostedDrafts:
         (await self._send([post, SignDraft(post.id, by)] if signs else [post], by)).check()
         return await self.get(post.id)
 
-    async def _signature(self, identifier: bytes, by: bytes) -> tuple[Operation, ...]:
+    def _signature(self, draft: PostedDraft, by: bytes) -> tuple[Operation, ...]:
         """The operations by which an account signs; none if it has signed."""
-        draft = await self.get(identifier)
         if draft.status not in ("open", "executed"):
             what, why = f"the draft is {draft.status}", visible(draft.line.reason)
             raise InvalidInput(what, why=why, hint="Post a new one", code="draft_ended")
@@ -145,12 +144,12 @@ class PostedDrafts:
             what = f"the draft does not ask {self.names.name_of(by) or by.hex()}"
             raise InvalidInput(what, why=f"missing: {', '.join(draft.missing) or 'nobody'}", code="stranger")
         if len(draft.missing) > 1:
-            return (SignDraft(identifier, by),)
-        return ExecuteDraft(identifier, by), *draft.operations
+            return (SignDraft(draft.id, by),)
+        return ExecuteDraft(draft.id, by), *draft.operations
 
     async def sign(self, identifier: bytes, by: bytes) -> PostedDraft:
         """Signs for an account, and executes the draft if no other is missing."""
-        while operations := await self._signature(identifier, by):
+        while operations := self._signature(await self.get(identifier), by):
             outcome = await self._send(operations, by)
             if outcome.code == Reason.LAST_SIGNATURE:  # Another signed at the same time.
                 continue
@@ -161,12 +160,15 @@ class PostedDrafts:
 
     async def signature_draft(self, identifier: bytes, by: bytes) -> Draft:
         """What ``sign`` would send, for an account whose keys are in several hands."""
-        operations = await self._signature(identifier, by)
+        draft = await self.get(identifier)
+        operations = self._signature(draft, by)
         if not operations:
             raise InvalidInput("this account has signed the draft already", code="usage")
         window = self.client.genesis.parameters.replay_window
         transaction = await self.client.draft(operations, by, valid_heights=window)
-        return Draft(transaction, {by: Policy.decode((await self.client.party(by)).policy)}, names=self.names)
+        asked = {by: Policy.decode((await self.client.party(by)).policy)}
+        posted = [_as_posted(draft.line)] if isinstance(operations[0], SignDraft) else []
+        return Draft(transaction, asked, names=self.names, posted=posted)
 
     async def decline(self, identifier: bytes, by: bytes, reason: str) -> PostedDraft:
         if (await self.get(identifier)).status != "declined":
@@ -189,16 +191,22 @@ class PostedDrafts:
                 return lines, page.time_ms
 
     def _checked(self, line: DraftLine, identifier: bytes) -> PostedDraft:
-        if line.status != "open":
+        # An ended draft has no content to check, so it must never lead to a signature.
+        has_ended = line.status in ("declined", "expired") or (line.status == "executed" and not line.missing)
+        if has_ended and line.id == identifier:
             return PostedDraft(line, (), self.names)
         try:
-            operations = tuple(map(bytes.fromhex, line.operations))
-            fits = PostDraft(line.by, bytes.fromhex(line.salt), operations, line.expires_ms).id == line.id == identifier
+            post = _as_posted(line)
+            fits = line.status == "open" and post.id == line.id == identifier
         except ValueError:
             fits = False
         if not fits:
             raise PeerFault("the node's draft does not fit its identifier", hint="Ask another node", code="other_draft")
-        return PostedDraft(line, tuple(map(decode_operation, operations)), self.names)
+        return PostedDraft(line, tuple(map(decode_operation, post.operations)), self.names)
+
+
+def _as_posted(line: DraftLine) -> PostDraft:
+    return PostDraft(line.by, bytes.fromhex(line.salt), tuple(map(bytes.fromhex, line.operations)), line.expires_ms)
 
 
 def _deadline_ms(deadline: str | timedelta, now_ms: int) -> int:

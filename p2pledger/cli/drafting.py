@@ -36,14 +36,20 @@ async def write_draft(
 
 def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
     """What it says, and what comes next."""
+    from p2pledger.api.drafts import agreed_drafts
+
     body = draft.transaction
+    agreed = {identifier.hex(): operations for identifier, _, operations in agreed_drafts(draft)}
     if as_json:
         operations = operations_plain(body.operations, draft.names)
         told = {"id": draft.id.hex(), "network": body.network_id.hex(), "valid_until": body.valid_until}
+        if agreed:
+            told["agrees_to"] = {key: operations_plain(each, draft.names) or None for key, each in agreed.items()}
         emit("p2pledger.draft/1", {**told, "operations": operations, "missing": list(draft.missing)})
         return
     print(draft.text())
-    print_term_sheets(body.operations, draft.names)
+    for each in (body.operations, *agreed.values()):
+        print_term_sheets(each, draft.names)
     left = f"sign {path} {draft.missing[0]}" if draft.missing else f"send {path}"
     say(f"next: p2pledger draft {left}")
     if len(draft.missing) > 1 and not draft.signatures:

@@ -70,6 +70,7 @@ def sign(
               p2pledger draft sign trade.draft --key broker-2.json
               p2pledger draft sign ID broker-2
     """
+    from p2pledger.api.drafts import require_shown
     from p2pledger.cluster.keyfiles import KeyFile
     from p2pledger.primitives.errors import InvalidInput
 
@@ -79,6 +80,7 @@ def sign(
     if to_file:
         raise InvalidInput("--draft is for drafts on the ledger", hint="A file is signed in place", code="usage")
     draft = _known(file, directory, node)
+    require_shown(draft)
     files = [*(directory / "keys" / f"{name}.json" for name in who or ()), *(key or ())]
     if not files:
         missing = ", ".join(draft.missing) or "nobody"

@@ -18,6 +18,9 @@ from typing import Any
 import msgpack
 from nacl.signing import SigningKey
 
+SIGN_DRAFT = 46
+"""It agrees to operations by their hash, so it could stand for any that is refused."""
+
 
 def answer(request: dict[str, Any], key: SigningKey, refused: list[int]) -> dict[str, str]:
     """The answer to one request."""
@@ -32,7 +35,7 @@ def answer(request: dict[str, Any], key: SigningKey, refused: list[int]) -> dict
         if message[8:] != sha256(b"p2pl.tx1" + body).digest():
             return {"refused": "the transaction does not fit the message"}
         for code, *_ in msgpack.unpackb(body)[6]:
-            if code in refused:
+            if code in refused or (refused and code == SIGN_DRAFT):
                 return {"refused": f"operation {code} is not allowed"}
     return {"signature": key.sign(message).signature.hex()}
 

@@ -11,7 +11,7 @@ import re
 from collections.abc import Collection
 from typing import Annotated, Any, Final
 
-from p2pledger.api.drafts import Draft
+from p2pledger.api.drafts import Draft, agreed_drafts, require_shown
 from p2pledger.api.references import INSTRUCTION
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.primitives.codec import encode
@@ -69,7 +69,8 @@ def _answer(waiting: Waiting) -> DraftAnswer:
         SignerLine(account, policy.satisfied_by(there), tuple([key for key, _ in policy.keys if key not in there]))
         for account, policy in found.asked.items()
     ]
-    terms = body.valid_until, body.fee_payer, str(body.max_fee), operation_lines(body.operations, found.names)
+    shown = (*body.operations, *(one for *_, operations in agreed_drafts(found) for one in operations))
+    terms = body.valid_until, body.fee_payer, str(body.max_fee), operation_lines(shown, found.names)
     return DraftAnswer(found.id, waiting.proposer, *terms, tuple(signers), not found.missing, body.message)
 
 
@@ -122,6 +123,7 @@ async def propose(errand: Errand) -> DraftAnswer:
 
     def keep(look: Look) -> DraftAnswer:
         found = _as_the_ledger_asks(look, made or Draft.decode(errand.body))
+        require_shown(found)
         signer = _signer(found, [look.scope.key]) or _signer(found, found.signatures)
         if signer is None:
             hint = f"Sign the file first, or send {_TOKEN}"
@@ -139,7 +141,7 @@ def _as_the_ledger_asks(look: Look, given: Draft) -> Draft:
         if row is None:
             raise InvalidInput(f"there is no account {account.hex()} that could sign", code="unknown_account")
         asked[account] = row.policy
-    return Draft(body, asked, given.signatures, look.names)
+    return Draft(body, asked, given.signatures, look.names, posted=given.posted)
 
 
 def _operations(look: Look, body: bytes) -> list[tuple[str, dict[str, Any]]]:

@@ -10,6 +10,7 @@ import pytest
 
 from p2pledger import sync
 from p2pledger.api.client import Client, Refused, Viewed
+from p2pledger.api.drafts import Draft
 from p2pledger.cluster.control import running_state
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.key_statements import DraftLine
@@ -85,6 +86,34 @@ def test_a_node_cannot_show_other_operations(cluster: sync.Cluster, monkeypatch:
     monkeypatch.setattr(Client, "posted_draft", without_payment)
     with pytest.raises(PeerFault, match="does not fit its identifier"):
         ledger.posted(posted.id)
+
+
+def test_a_node_cannot_hide_operations_by_a_status(cluster: sync.Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    ledger, honest = cluster.ledger(), Client.posted_draft
+    posted = ledger.post(ledger.draft("trade", **TRADE), by="broker-3")
+
+    async def as_executed(client: Client, draft: bytes) -> Viewed[DraftLine]:
+        answer = await honest(client, draft)
+        return replace(answer, statement=replace(answer.statement, status="executed", operations=()))
+
+    monkeypatch.setattr(Client, "posted_draft", as_executed)
+    with pytest.raises(PeerFault, match="does not fit its identifier"):
+        ledger.sign_posted(posted.id, by="broker-2")
+
+
+def test_key_holders_read_the_posted_draft_offline(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> None:
+    ledger, file, key = cluster.ledger(), tmp_path / "own.draft", cluster.directory / "keys" / "broker-2.json"
+    posted = ledger.post(ledger.draft("trade", **TRADE), by="broker-3")
+    p2pledger("draft", "sign", posted.id.hex(), "broker-2", "--draft", file, "-d", cluster.directory)
+    assert BOND in p2pledger("draft", "sign", file, "--key", key, "-d", tmp_path).data
+    assert len(p2pledger("draft", "show", file, "-d", tmp_path, "--json").values["agrees_to"][posted.id.hex()]) == 2
+    assert p2pledger("draft", "send", file, "-d", cluster.directory).code == 0
+
+    forged = Draft.load(file)
+    forged.posted = (replace(forged.posted[0], operations=forged.posted[0].operations[:1]),)
+    forged.save(file)
+    assert (BOND in forged.text(), "WARNING" in forged.text()) == (False, True)
+    assert "without showing" in p2pledger("draft", "sign", file, "--key", key, "-d", tmp_path).talk
 
 
 def test_commands(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> None:

@@ -5,11 +5,19 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
+import trio
 
 from p2pledger.cluster.keyfiles import KeyFile, development_keypair
-from p2pledger.primitives.errors import BadConfiguration, SignerFailed
+from p2pledger.network.certificates import NodeCertificate
+from p2pledger.network.effects import CLIENT, VALIDATOR
+from p2pledger.network.handshake import LocalEnd
+from p2pledger.network.transport import Sessions
+from p2pledger.network.transport.opening import connect, open_session
+from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError, SignerFailed
+from p2pledger.primitives.market.drafts import SignDraft
 from p2pledger.primitives.transactions import Pay, Transaction, Transfer
 from p2pledger.signers.external import ExternalSigner
 
@@ -24,6 +32,8 @@ def test_the_example_signs_like_the_key_and_sees_what_it_signs(tmp_path: Path) -
     body = Transaction(bytes(8), 1, bytes(16), bytes(32), (Transfer(bytes(32), bytes(32), bytes(16), 1),) * 600)
     with pytest.raises(SignerFailed, match="operation 9 is not allowed"):
         replace(body, operations=(Pay(bytes(32), bytes(32), 1),)).sign([signer])
+    with pytest.raises(SignerFailed, match="operation 46 is not allowed"):
+        replace(body, operations=(SignDraft(bytes(32), bytes(32)),)).sign([signer])
     with pytest.raises(SignerFailed, match="does not fit the message"):
         signer.sign(body.message)
     assert body.sign([signer]) == body.sign([KEY])
@@ -75,3 +85,34 @@ def test_key_files_start_nothing_until_they_sign(tmp_path: Path) -> None:
     path.chmod(0o666)
     with pytest.raises(BadConfiguration, match="chmod 600"):
         KeyFile.load(path)
+
+
+def test_a_stranger_cannot_make_a_node_wait_for_its_signer(tmp_path: Path) -> None:
+    signer = ExternalSigner(["sh", "-c", GREETS], KEY.public_key, directory=tmp_path)
+    codes: list[object] = []
+
+    async def call(port: int, name: str) -> str:
+        caller = LocalEnd(bytes(32), development_keypair(1, "member", name), CLIENT, name)
+        raw = await connect(("127.0.0.1", port))
+        with pytest.raises(P2PLedgerError) as caught:
+            await open_session(raw, caller, NodeCertificate.fresh(), is_server=False, admit=lambda _: None)
+        return caught.value.code
+
+    async def run() -> None:
+        sessions = Sessions(
+            LocalEnd(bytes(32), signer, VALIDATOR, "node"),
+            NodeCertificate.fresh(),
+            admit=lambda who: None if who.name == "bob" else ("stranger", "it is no member"),
+            deliver=AsyncMock(),
+            log=lambda level, event, fields: codes.append(dict(fields)["code"]),
+        )
+        port = await sessions.listen("127.0.0.1", 0)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(sessions.run)
+            assert await call(port, "eve") == "stranger"
+            assert not (tmp_path / "pid").exists()
+            await call(port, "bob")
+            await sessions.stop()
+
+    trio.run(run)
+    assert codes == ["stranger", "signer_ended"]

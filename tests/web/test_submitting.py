@@ -10,6 +10,7 @@ from p2pledger.cluster.consortium import load_genesis
 from p2pledger.cluster.development import development_parameters
 from p2pledger.ledger.finality import check_finality
 from p2pledger.ledger.holding_proof import check_holding
+from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
 from p2pledger.sync import Cluster
 from p2pledger.web import tray
 from p2pledger.web.beside import folder_of
@@ -89,6 +90,17 @@ def test_the_ledger_says_who_has_to_sign_and_not_the_file(cluster: Cluster, web:
         web.post(path, status=403, method="DELETE", **stranger)
     web.post(path, method="DELETE", **bearer(web, keypair(cluster, "broker-6")))
     web.get(path, status=404)
+
+
+def test_a_signature_for_a_posted_draft_shows_its_operations(cluster: Cluster, web: Web) -> None:
+    trade, token = trade_of(cluster, "broker-5"), bearer(web, keypair(cluster, "broker-5"))
+    body = trade.transaction
+    post = PostDraft(body.fee_payer, body.salt, encoded(body.operations), 1)
+    body = replace(body, operations=(SignDraft(post.id, post.by),))
+    assert web.post("drafts", Draft(body, trade.asked).encode(), status=400, **token)["code"] == "unseen_draft"
+    told = web.post("drafts", Draft(body, trade.asked, posted=[post]).encode(), **token)
+    assert [one["operation"] for one in told["operations"]] == ["sign_draft", "transfer", "transfer"]
+    web.post(f"drafts/{told['id']}", status=200, method="DELETE", **token)
 
 
 def test_one_party_cannot_fill_the_tray(cluster: Cluster, web: Web, monkeypatch: pytest.MonkeyPatch) -> None:

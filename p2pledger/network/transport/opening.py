@@ -20,7 +20,7 @@ from p2pledger.network.handshake import Admission, Handshake, LocalEnd, Refused
 from p2pledger.network.transport.liveness import keep_alive
 from p2pledger.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Session, reason_of
 from p2pledger.network.transport.tls import GONE, TlsStream
-from p2pledger.primitives.errors import P2PLedgerError, PeerFault
+from p2pledger.primitives.errors import P2PLedgerError, PeerFault, SignerFailed
 
 __all__ = ["Address", "CannotConnect", "LogLine", "connect", "open_session"]
 
@@ -88,7 +88,10 @@ async def open_session(
                 expected_key=expected_key,
             )
             reader = FrameReader(HANDSHAKE_LIMIT_BYTES)
-            await stream.send_all(frame(handshake.hello()))
+            # The whole node waits for an external signer, so only an admitted caller may cause a signature.
+            greets_second = is_server and local.keypair.is_external
+            if not greets_second:
+                await stream.send_all(frame(handshake.hello()))
             while handshake.identity is None:
                 while (payload := reader.next_payload()) is None:
                     data = await stream.receive_some()
@@ -97,6 +100,8 @@ async def open_session(
                     reader.feed(data)
                 answer = handshake.receive(payload)
                 if answer is not None:
+                    if greets_second:
+                        await stream.send_all(frame(handshake.hello()))
                     await stream.send_all(frame(answer))
         reader.limit_bytes = MESSAGE_LIMIT_BYTES
         return Session(stream, reader, handshake.identity, address, queue_limit_bytes=queue_limit_bytes)
@@ -118,7 +123,7 @@ async def open_session(
         tell("session_refused", slow)
         stream.close()
         raise slow from None
-    except CannotConnect as gone:
+    except (CannotConnect, SignerFailed) as gone:
         tell("handshake_failed", gone)
         stream.close()
         raise
