@@ -110,7 +110,7 @@ class Gaps:
             f"this node needs block {wanted}, and its peers keep only later ones: {kept}. Add an archive as a peer"
         )
         if node.genesis.engine == "simplex":
-            sentence += ", or delete chain.db (never votes.db) and set from_snapshot in config.json"
+            sentence += ", or move chain.db away (never votes.db) and set from_snapshot in config.json"
         if self._hopeless % _LOOKS_TO_REPEAT == 1:
             host.put(Log("error", "blocks_pruned", (("height", wanted), ("sentence", sentence))))
         is_new = wanted == 1 and len(ahead) == len(host.nodes) and not node.is_validator(node.keypair.public_key)

@@ -89,7 +89,7 @@ def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journa
         raise NodeStopped(
             f"no usable snapshot is left, and this node keeps blocks only from height {store.first_height} on",
             where=str(snapshots.directory),
-            hint="Put the snapshots back, or delete chain.db (never votes.db) and set from_snapshot in config.json",
+            hint="Put the snapshots back, or move chain.db away (never votes.db); under simplex set from_snapshot then",
             code="no_snapshot",
         )
     return recovery

@@ -14,6 +14,7 @@ from __future__ import annotations
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from statistics import median_low
 from typing import Final
 
 import trio
@@ -63,6 +64,20 @@ class _Source:
     is_given_up: bool = False
 
 
+def _offers(sources: list[_Source]) -> list[tuple[int, int, _Source]]:
+    """In the order of trying. A liar can waste time in proportion to the size that it claims.
+
+    So an offer of more than twice the usual size comes last, and no peer gets a second try before all had their first.
+    """
+    usual_bytes = median_low([source.snapshots[0][1] for source in sources if source.snapshots] or [0])
+    ranked = sorted(
+        (size_bytes > 2 * usual_bytes, attempt, -height, at, size_bytes)
+        for at, source in enumerate(sources)
+        for attempt, (height, size_bytes) in enumerate(source.snapshots)
+    )
+    return [(-depth, size_bytes, sources[at]) for _, _, depth, at, size_bytes in ranked]
+
+
 class StateSync:
     """Fills an empty store. ``run`` is called once, before the node listens."""
 
@@ -91,7 +106,7 @@ class StateSync:
         until_s = trio.current_time() + _PATIENCE_S
         while not await self._round(chain):
             causes = "; ".join(f"{source.name}: {source.cause}" for source in sources) or "config.json names no peer"
-            if any(each.code == _NOT_ADMITTED for each in sources) and not any(each.first_height for each in sources):
+            if sum(each.code == _NOT_ADMITTED for each in sources) > sum(each.first_height > 0 for each in sources):
                 # Blocks would be refused as well. The vote that admits this node may take days.
                 self._tell_at_times("state_sync_waiting", ("sentence", f"this node is not admitted yet: {causes}"))
                 until_s = trio.current_time() + _PATIENCE_S
@@ -122,8 +137,7 @@ class StateSync:
             for source in self._sources:
                 if not source.is_given_up:
                     nursery.start_soon(self._ask, source)
-        offers = [(*snapshot, source) for source in self._sources for snapshot in source.snapshots]
-        for height, size_bytes, source in sorted(offers, key=lambda offer: -offer[0]):
+        for height, size_bytes, source in _offers(self._sources):
             if source.is_given_up or source.code == "no_turns":
                 continue
             try:

@@ -16,12 +16,12 @@ import pytest
 import trio
 import trio.testing
 
-from p2pledger.api.client import Client, RequestFailed
+from p2pledger.api.client import Client, Place, RequestFailed
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.server import serve
 from p2pledger.server.config import PeerAddress, ServerConfig
 from p2pledger.server.journal import Journal
-from p2pledger.server.state_sync import StateSync
+from p2pledger.server.state_sync import StateSync, _offers, _Source
 from p2pledger.storage.snapshots import Snapshots
 from tests.released.history import RELEASED, environment_of, source_of
 from tests.server.grown import (
@@ -87,6 +87,27 @@ async def test_a_lying_peer_is_named_and_another_is_asked(tmp_path: Path, code: 
     [lie], [synced] = events(config, "state_sync_peer_lied"), events(config, "state_synced")
     assert (lie["code"], lie["key"]) == (code, address_of(liar, FOUNDER).key)
     assert synced["peer"].startswith("node-1 at ")
+
+
+def test_one_peer_cannot_put_all_its_offers_first() -> None:
+    told = {"huge": ((99, 2**30),), "eager": ((98, 100), (97, 100)), "honest": ((50, 100),)}
+    sources = [_Source(Place("127.0.0.1", 1), name, 1, snapshots) for name, snapshots in told.items()]
+    assert [source.name for *_, source in _offers(sources)] == ["eager", "honest", "eager", "huge"]
+
+
+def test_one_peer_cannot_end_the_wait_for_admission(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def ask(_: StateSync, source: _Source) -> None:
+        source.first_height, source.code = (1, "") if source.place.port == 1 else (0, "stranger")
+
+    async def join() -> None:
+        config = newcomer(tmp_path, *(PeerAddress(f"{port}" * 64, "127.0.0.1", port) for port in (1, 2, 3)))
+        with store_of(config) as store, closing(Journal(config.directory / "node.log", level="info")) as journal:
+            snapshots = Snapshots(config.directory / "snapshots", network_id=GENESIS.network_id)
+            with pytest.raises(trio.TooSlowError), trio.fail_after(60):
+                await StateSync(config, GENESIS, node_key(NEWCOMER), store, snapshots, journal).run()
+
+    monkeypatch.setattr(StateSync, "_ask", ask)
+    trio.run(join, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
 async def test_a_snapshot_above_the_limit_is_not_fetched(tmp_path: Path) -> None:
