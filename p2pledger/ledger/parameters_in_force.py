@@ -68,6 +68,7 @@ KEYS: Final[Mapping[str, bytes]] = MappingProxyType(
 )
 """Name of a parameter -> its key in table PARAMETERS."""
 
+_NOTHING_VOTED: Final = CapacityTerms()
 _VOTED_SINCE: Final = 4
 """The first rules version under which parameters can change."""
 _MOST_BLOCK_BYTES: Final = 64 * 1_048_576
@@ -111,6 +112,8 @@ def parameters_in_force(state: Readable) -> Parameters:
 
 def capacity_terms(state: Readable) -> CapacityTerms:
     """The terms that govern the block above this state."""
+    if not state.scan(Table.PARAMETERS, KEYS["block_work"][:1], limit=1):  # This is asked several times a block.
+        return _NOTHING_VOTED
     return _decoded(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))[1]
 
 

@@ -30,7 +30,8 @@ DEFAULT_WORK: Final = (5_000, 3)
 """Of an operation that ``WORK`` does not name."""
 
 _CLASSES: Final = {
-    (400, 0): "transfer pay stake unstake set_finality attest_latency",
+    (400, 0): "pay stake unstake set_finality attest_latency",
+    (700, 0): "transfer",
     (800, 0): """lock release issue redeem define accredit appeal attest allow_partial authorise_venue end_limit
         issue_claim revoke_claim publish_value reconcile set_hold set_limit set_venue trust_issuer""",
     (1_500, 0): """allocate commit_units cross fulfil_escrow open open_escrow pay_across place_offer register_party
@@ -38,7 +39,8 @@ _CLASSES: Final = {
     (1_500, 3): "instruct add_legs",
     (3_000, 0): "affirm cancel",
     # These go through rows or events that their bytes do not show, so they are charged far more than was measured.
-    (15_000, 3): "register_account agree_contract service_bond release_payment set_payment_policy",
+    (15_000, 3): """register_account agree_contract service_bond release_payment set_payment_policy open_repo
+        novate_repo reprice_repo substitute_repo""",
     (5_000, 15): "allocate_block",
     (50_000, 3): "set_permission drop_permission move_repo_margin propose decree",
     (240_000, 0): "order close_out_repos",

@@ -149,7 +149,7 @@ def test_both_cores_charge_every_operation_by_the_table() -> None:
 
 def test_a_batch_above_the_work_of_a_block_is_not_executed_and_may_come_again(world: World) -> None:
     change(world, block_work=250_000)
-    heavy, root = [world.signed([PAYMENT] * 250, "alice") for _ in range(3)], world.version.root()
+    heavy, root = [world.signed([PAYMENT] * 150, "alice") for _ in range(3)], world.version.root()
     assert reasons(world, *heavy) == ["block_full"] * 3
     assert world.version.root() == root
     assert reasons(world, *heavy[:2]) == ["ok"] * 2
@@ -210,7 +210,7 @@ def test_blocks_that_are_full_of_work_raise_capacity_after_ten_minutes_and_once(
     world.witnessed = False
     for left_ms in range(11, -1, -1):
         assert block_limits(world.version).work == 100_000
-        world.outcome([world.signed([PAYMENT] * 200, "alice")], at_ms=period.time_ms + PERIOD_MS - left_ms)
+        world.outcome([world.signed([PAYMENT] * 115, "alice")], at_ms=period.time_ms + PERIOD_MS - left_ms)
     for _ in range(14):  # An attestation serves one period.
         assert (block_limits(world.version).size_bytes, block_limits(world.version).work) == (5 * MIB, 125_000)
         world.outcome([world.signed([PAYMENT] * 256, "alice")], at_ms=world.now_ms + PERIOD_MS)

@@ -263,7 +263,7 @@ def test_a_vote_changes_the_pace_of_simplex() -> None:
 
 def test_work_bounds_blocks_even_where_leaders_ignore_it(monkeypatch: pytest.MonkeyPatch) -> None:
     network = Network(interval_s=1, block_bytes=1_000_000)
-    network.vote({"block_work": 250_000})
+    network.vote({"block_work": 450_000})
     fitting, greedy = proposals.Proposals.build, network.machines[1].keypair.public_key
     overfull = []
 
