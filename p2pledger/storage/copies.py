@@ -8,6 +8,7 @@ from contextlib import closing
 from pathlib import Path
 
 from p2pledger.storage.database import CHAIN, VOTES_LOG, Connection, is_present, translated
+from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.files import sync_directory
 from p2pledger.storage.tables import FINALS
 
@@ -24,7 +25,11 @@ def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = la
         reading.execute("BEGIN")
         reading.execute("SELECT count(*) FROM sqlite_master").fetchall()
         at_moment()
-        reading.backup(writing)
+        try:
+            reading.backup(writing)
+        except sqlite3.OperationalError as error:
+            what, hint = f"{source.name} cannot be copied", "Look at the free space there; the original is unchanged"
+            raise StorageFailed(what, where=str(target.parent), why=str(error), hint=hint) from None
 
 
 def checked_height(directory: Path) -> int:
