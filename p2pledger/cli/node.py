@@ -106,6 +106,9 @@ def join(
     institution = Institution.load(directory)
     proposal = write_admission(institution)
     card = institution.card
+    for one in institution.contacts():
+        if network.genesis.validator_set.signer_of(one.key) is None:
+            say(f"only this file says that {one.name!r} at {one.address} is a validator; the genesis does not name it")
     for founder in network.genesis.members:
         if founder.name == card.name and card.member_key not in [key.hex() for key, _ in founder.policy.keys]:
             say(f"warning: a founder with another key is called {card.name}; if that is not you, choose another name")
@@ -285,13 +288,26 @@ def restore(
 @app.command()
 @command
 def rekey(
-    encrypt: EncryptOption = False, directory: InstitutionOption = DEFAULT_DIRECTORY, as_json: JsonOption = False
+    yes: Annotated[bool, typer.Option("--yes", help="Confirm it: there is no way back.")] = False,
+    encrypt: EncryptOption = False,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
 ) -> None:
     """Give a stopped node a new key, which has to be voted in. Its blocks stay."""
     from p2pledger.cluster import backups
     from p2pledger.cluster.institution import Institution
+    from p2pledger.primitives.errors import InvalidInput
 
-    _tell_new_key("rekey", backups.rekey(Institution.load(directory), encrypt=encrypt), as_json)
+    institution = Institution.load(directory)
+    if not yes:
+        raise InvalidInput(
+            f"a new node key for {institution.card.name} cannot be taken back",
+            why="the other validators must be a quorum to vote it in, or the network stops for good (as with fewer "
+            "than four of equal weight); under poa the seat is lost",
+            hint="If you are sure, add --yes",
+            code="usage",
+        )
+    _tell_new_key("rekey", backups.rekey(institution, encrypt=encrypt), as_json)
 
 
 @app.command()

@@ -13,7 +13,7 @@ import re
 import shutil
 import zipfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -35,9 +35,12 @@ from p2pledger.server.config import (
 )
 from p2pledger.server.contacts import Contacts, host_and_port
 from p2pledger.server.original import mark_original
+from p2pledger.signers.files import PROTECTED_SCHEMA
 from p2pledger.signers.passphrases import for_new_key
-from p2pledger.storage.copies import checked_height, copy_database, hand_over
+from p2pledger.storage.copies import anchor_of, checked_height, copy_database, hand_over
+from p2pledger.storage.errors import DamagedStore
 from p2pledger.storage.files import remove_durably, sync_directory
+from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.tables import CHAIN_FILE, VOTES_FILE
 
 __all__ = ["back_up", "rekey", "restore"]
@@ -74,6 +77,7 @@ def back_up(institution: Institution, path: Path) -> int:
         if (folder / CHAIN_FILE).exists():
             copy_database(folder / CHAIN_FILE, scratch / CHAIN_FILE, hold_snapshots)
             height = checked_height(scratch)
+            _require_anchor(scratch, network_id, files)
             files[folder / CHAIN_FILE] = stack.enter_context((scratch / CHAIN_FILE).open("rb"))
         with (scratch / "backup").open("wb") as out:
             os.fchmod(out.fileno(), 0o600)  # It holds everybody's books.
@@ -93,6 +97,17 @@ def back_up(institution: Institution, path: Path) -> int:
         (scratch / "backup").rename(path)
     sync_directory(path.parent)
     return height
+
+
+def _require_anchor(scratch: Path, network_id: bytes, held: Mapping[Path, IO[bytes]]) -> None:
+    """DamagedStore if the copied block log is pruned, and the snapshot at its start is not held whole."""
+    if anchor := anchor_of(scratch):
+        for path, file in held.items():
+            (scratch / path.name).symlink_to(f"/proc/self/fd/{file.fileno()}")
+        snapshot, _ = Snapshots(scratch, network_id=network_id).newest(at_most_height=anchor)
+        if snapshot is None or snapshot.height != anchor:
+            why, hint = "the blocks below it are pruned", "Try again when the node has pruned behind a newer one"
+            raise DamagedStore(f"the snapshot of height {anchor} is missing or damaged", why=why, hint=hint)
 
 
 def _small_files(directory: Path) -> Iterator[Path]:
@@ -154,8 +169,10 @@ def _unpack(path: Path, directory: Path) -> None:
             if not _KEPT.fullmatch(entry.filename):
                 raise ValueError(f"{entry.filename!r} belongs into no backup")
             target = directory / entry.filename
-            target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            for parent in reversed(Path(entry.filename).parents):
+                (directory / parent).mkdir(mode=0o700, exist_ok=True)
             with archive.open(entry) as file, target.open("xb") as out:
+                os.fchmod(out.fileno(), 0o600)
                 shutil.copyfileobj(file, out)
                 out.flush()
                 os.fsync(out.fileno())
@@ -171,6 +188,8 @@ def rekey(institution: Institution, *, encrypt: bool = False) -> Institution:
     folder, network_id = institution.folder, load_genesis(institution.directory).network_id
     keypair, old_key = Keypair.from_seed(os.urandom(32)), institution.card.node_key
     with institution.stopped():
+        with suppress(FileNotFoundError):  # A protected key is never followed by a plain one.
+            encrypt |= PROTECTED_SCHEMA.encode() in (folder / KEY_FILE).read_bytes()
         passphrase = for_new_key(folder / KEY_FILE) if encrypt else None
         contacts = Contacts.load(folder) or Contacts()
         if old := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*")]:

@@ -180,6 +180,10 @@ class Institution:
         if network.founding is None and founders & {card.member_key, card.node_key}:
             what = f"this genesis names the keys of {card.name}, and comes without the founders' signatures"
             raise InvalidInput(what, hint="Get the file of 'p2pledger genesis assemble'", code="signature_missing")
+        is_first = not (self.directory / GENESIS_FILE).exists()
+        if is_first and network.founding is not None and founders & {card.member_key, card.node_key}:
+            # Whoever assembled the file could have added nodes. A founder begins with those that all have signed.
+            network = NetworkFile.founded(network.founding, network.signatures)
         if card.has_node:
             has_seat = genesis.validator_set.signer_of(bytes.fromhex(card.node_key)) is not None
             if card.is_validator and not has_seat and genesis.engine == "poa":

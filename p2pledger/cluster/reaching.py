@@ -35,7 +35,7 @@ def other_places(institution: Institution) -> list[tuple[str, Place]]:
     """The other validators with their names, those of its own region first."""
     card = institution.card
     fixed = load_config(institution.folder).peer_addresses if card.has_node else {}
-    contacts = sorted(institution.contacts(), key=lambda one: (one.region != card.region, -one.time_ms))
+    contacts = sorted(institution.contacts(), key=lambda one: (one.region != card.region, one.key))
     return [
         (one.name, Place(*fixed.get(one.key, (one.host, one.port)), one.key))
         for one in contacts

@@ -174,6 +174,8 @@ class Peer:
         self._refused_questions = 0
         self.is_introduced: Callable[[bytes], bool] = lambda key: False
         """Whether the shell knows a key as that of a validator, while the state here is too old to know it."""
+        self._introduced: set[bytes] = set()
+        """Keys that got a session while they were so. The state judges them as soon as it can."""
         self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
         """Queries about the machine, not the ledger, by kind: the shell answers them."""
         self.now_ms = 0
@@ -320,6 +322,10 @@ class Peer:
         """Ends the sessions of those whom a vote or a recovery has shut out."""
         if self._reviewed[0] == self.final_height:
             return
+        for key in sorted(key for key in self._introduced if not self.is_introduced(key)):
+            self._introduced.remove(key)
+            if key in self.nodes and (refusal := self.admit(self.nodes[key].identity)):
+                self._disconnect(self.nodes[key], *refusal)
         before, state = self._reviewed[1:], self.final_version
         if not state.scan(Table.GOVERNANCE, limit=1) or self.catching_up:  # An old state does not know newer members.
             self._reviewed = self.final_height, *before
@@ -345,6 +351,8 @@ class Peer:
         if session.is_client:
             return
         self.nodes[session.key] = session
+        if self.is_introduced(session.key):
+            self._introduced.add(session.key)
         if self._relay is not None:
             self._relay.opened(session.key, is_dialled=is_dialled)
         node = self.node

@@ -104,9 +104,11 @@ class Exchange:
         return Answer(query.request, "", tuple(told[:_MOST_TOLD]))
 
     def _learn(self, told: tuple[Value, ...]) -> None:
+        names = {seat.key: seat.name for seat in self._peer.node.validators.members}
         for contact in map(Contact.decode, told[:_MOST_TOLD]):
             if contact.key != self._key and self.contacts.by_key.get(contact.key) != contact:
-                if self._counts(contact.key):
+                is_posing = names.get(contact.key, contact.name) != contact.name and contact.name in names.values()
+                if self._counts(contact.key) and not is_posing:
                     self.contacts.learn(contact, self._network_id)
 
     async def run(self, set_peers: Callable[[Mapping[bytes, Address]], None]) -> None:

@@ -14,7 +14,7 @@ from p2pledger.server.config import KEY_FILE
 from p2pledger.storage.files import write_durably
 from p2pledger.storage.tables import VOTES_FILE
 
-__all__ = ["ORIGINAL_FILE", "is_marked_original", "mark_original", "require_original"]
+__all__ = ["ORIGINAL_FILE", "is_marked_original", "mark_original", "require_newest_votes", "require_original"]
 
 ORIGINAL_FILE: Final = "original"
 
@@ -34,6 +34,25 @@ def is_marked_original(directory: Path) -> bool:
     """Whether there is a mark, and these are its files."""
     path = directory / ORIGINAL_FILE
     return path.exists() and _fingerprint(directory).startswith(path.read_bytes())
+
+
+def require_newest_votes(directory: Path, view: int) -> None:
+    """Notes how far the vote log of a marked directory reaches, at each start and stop.
+
+    BadConfiguration ``old_vote_log`` if it reached further before: a file that is overwritten keeps its inode.
+    """
+    path = directory / f"{VOTES_FILE}.view"
+    noted = int.from_bytes(path.read_bytes()[:8], "big") if path.exists() else 0
+    if view < noted:
+        raise BadConfiguration(
+            "an older vote log was put back",
+            where=str(directory),
+            why=f"it ends with view {view}, and this key has voted up to view {noted}",
+            hint="Put the newest one back, or: p2pledger node rekey",
+            code="old_vote_log",
+        )
+    if view > noted and (directory / ORIGINAL_FILE).exists():
+        write_durably(path, view.to_bytes(8, "big"))
 
 
 def require_original(directory: Path) -> None:

@@ -45,7 +45,7 @@ from p2pledger.server.driver import Driver
 from p2pledger.server.exchange import with_contacts
 from p2pledger.server.index.beside import keep_index
 from p2pledger.server.journal import Journal
-from p2pledger.server.original import require_original
+from p2pledger.server.original import require_newest_votes, require_original
 from p2pledger.server.pruning import Pruner, in_background
 from p2pledger.server.readiness import Readiness
 from p2pledger.server.retention import RetainingArchive
@@ -370,9 +370,12 @@ async def _opened_store(
         await trio.to_thread.run_sync(remove_durably, never_voted)
         if store.may_vote and not config.read_only:
             require_original(config.directory)
+            require_newest_votes(config.directory, store.voted_view())
         for note in store.notes:
             journal.write("warning", "store_note", (("sentence", note),))
         yield store
+        if store.may_vote and not config.read_only:
+            require_newest_votes(config.directory, store.voted_view())
     finally:
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(store.close)

@@ -12,7 +12,7 @@ from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.files import sync_directory
 from p2pledger.storage.tables import FINALS
 
-__all__ = ["checked_height", "copy_database", "hand_over"]
+__all__ = ["anchor_of", "checked_height", "copy_database", "hand_over"]
 
 
 def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = lambda: None) -> None:
@@ -42,6 +42,12 @@ def checked_height(directory: Path) -> int:
                     table.open(row[1:])
         [height] = chain.row(f"SELECT coalesce(max(height), 0) FROM {FINALS.name}") or (0,)
         return int(height)
+
+
+def anchor_of(directory: Path) -> int:
+    """The height of the snapshot that such a block log needs; 0 unless it is pruned."""
+    with closing(Connection(directory, CHAIN, alone=True)) as chain:
+        return int.from_bytes(chain.meta("anchor") or b"", "big")
 
 
 def hand_over(directory: Path, network_id: bytes, new_key: bytes) -> None:

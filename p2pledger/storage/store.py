@@ -568,6 +568,11 @@ class Store:
         )
         return None if row is None else _certificate(row)
 
+    def voted_view(self) -> int:
+        """How far the vote log reaches. It never decreases, not by pruning either."""
+        [newest] = self._votes.row("SELECT max(view) FROM votes") or (None,)
+        return int.from_bytes(max(newest or b"", self._votes.meta("floor") or b""), "big")
+
     def finalisation_after(self, epoch: int, view: int) -> CertificateRecord | None:
         """The first finalisation of an epoch in the 256 views after this one."""
         sql = CERTIFICATES.select + "WHERE kind = ? AND view > ? AND view <= ? AND epoch = ? ORDER BY view LIMIT 1"

@@ -10,6 +10,7 @@ from p2pledger.cluster.founding import Founding, agreed
 from p2pledger.cluster.institution import Institution
 from p2pledger.cluster.network_file import NetworkFile
 from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.rules import NEWEST_RULES
 from p2pledger.primitives.transactions import Transaction, Transfer
@@ -83,6 +84,11 @@ def test_whoever_joins_checks_the_network_file(drafted: Market) -> None:
         drafted.network.write_bytes(network.encode())
         assert why in str(refusal(*join).values())
     assert drafted.tried("Alpha", "holdings", "Alpha", "--json").values["code"] == "not_joined"
+    outsider = Keypair.from_seed(bytes(32))
+    added = replace(good.nodes[0], key=outsider.public_key, time_ms=1).signed(outsider, good.genesis.network_id)
+    drafted.network.write_bytes(replace(good, nodes=(*good.nodes, added), height=2**62).encode())
+    ok(*join)
+    assert Institution.load(drafted.home / "Alpha").contacts() == list(good.nodes)
 
 
 def test_bad_founding_files_are_refused_by_field(drafted: Market) -> None:

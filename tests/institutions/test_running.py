@@ -162,6 +162,9 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     market.at("S", "node", "backup", backup := market.home / "s.backup")
     market.stop("S")
     market.at("S2", "node", "restore", backup)
+    assert (market.folder("S2") / "chain.db").stat().st_mode & 0o077 == 0
+    shutil.rmtree(market.folder("S") / "snapshots")
+    assert "missing or damaged" in market.tried("S", "node", "backup", market.home / "useless").talk
     market.start("S2")
     vote_in(market, "S2", "B")
     assert [peer["root"] for peer in market.healthy("S2")["peers"]] == ["same"]
@@ -220,10 +223,12 @@ def test_a_copy_of_a_validator_does_not_vote_until_it_is_declared_moved(market: 
     assert "p2pledger node rekey" in market.said("copy")
     assert "is a copy" in market.tried("copy", "node", "status").talk
     assert market.tried("copy", "node", "moved").code == 0
+    old_votes = (votes := market.folder("copy") / "votes.db").read_bytes()
     market.set("copy", max_sessions=16)
     market.start("copy")
     assert market.healthy("copy")["state"] == "voting"
-    assert market.tried("copy", "node", "rekey", "--json").values["code"] == "directory_in_use"
+    assert market.tried("copy", "node", "rekey", "--yes", "--json").values["code"] == "directory_in_use"
+    market.at("copy", "readers", "close")
 
     async def crowd(left: int) -> None:
         async with p2pledger.connect(market.home / "copy"):
@@ -232,7 +237,12 @@ def test_a_copy_of_a_validator_does_not_vote_until_it_is_declared_moved(market: 
     with pytest.raises(P2PLedgerError, match="12 sessions are open"):
         trio.run(crowd, 16)
     market.stop("copy")
-    new_key = market.at("copy", "node", "rekey")["node_key"]
+    votes.write_bytes(old_votes)
+    market.start("copy")
+    assert market.nodes["copy"].wait(PATIENCE_S) == 3
+    assert "an older vote log was put back" in market.said("copy")
+    assert "cannot be taken back" in market.tried("copy", "node", "rekey").talk
+    new_key = market.at("copy", "node", "rekey", "--yes")["node_key"]
     assert new_key in (market.home / "copy" / "admission.toml").read_text()
     assert old_key in next(market.folder("copy").glob("retired-*/node.key")).read_text()
     assert market.at("copy", "verify")["ok"]
