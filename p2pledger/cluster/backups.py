@@ -34,7 +34,7 @@ from p2pledger.server.config import (
     write_keypair,
 )
 from p2pledger.server.contacts import Contacts, host_and_port
-from p2pledger.server.original import mark_original
+from p2pledger.server.original import VIEW_FILE, mark_original
 from p2pledger.signers.files import PROTECTED_SCHEMA
 from p2pledger.signers.passphrases import for_new_key
 from p2pledger.storage.copies import anchor_of, checked_height, copy_database, hand_over
@@ -192,7 +192,7 @@ def rekey(institution: Institution, *, encrypt: bool = False) -> Institution:
             encrypt |= PROTECTED_SCHEMA.encode() in (folder / KEY_FILE).read_bytes()
         passphrase = for_new_key(folder / KEY_FILE) if encrypt else None
         contacts = Contacts.load(folder) or Contacts()
-        if old := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*")]:
+        if old := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*"), *folder.glob(VIEW_FILE)]:
             retired = Path(mkdtemp(prefix=f"retired-{old_key[:8]}-", dir=folder))
             for file in old:
                 file.rename(retired / file.name)

@@ -15,6 +15,7 @@ from p2pledger.server.exchange import Exchange
 from p2pledger.server.health import Monitor
 from p2pledger.server.journal import Journal
 from p2pledger.server.running import RunningServer
+from p2pledger.storage.store import Store
 
 __all__ = ["Attendant"]
 
@@ -24,12 +25,15 @@ _LOOK_S: Final = 1.0
 class Attendant:
     """Gives the peer its ceilings, and answers the queries ``contacts`` and ``health`` for it."""
 
-    def __init__(self, peer: Peer, config: ServerConfig, journal: Journal, *, may_vote: bool, now_ms: int) -> None:
+    def __init__(self, peer: Peer, config: ServerConfig, journal: Journal, store: Store, *, now_ms: int) -> None:
         self._peer = peer
         self._config = config
         self._journal = journal
         self._exchange = Exchange(peer, config, journal, now_ms)
-        self._monitor = Monitor(peer, config, may_vote=may_vote, least_height=self._exchange.contacts.height)
+        least_height = self._exchange.contacts.height
+        self._monitor = Monitor(
+            peer, config, may_vote=store.may_vote, least_height=least_height, knows_votes=store.knows_votes
+        )
         journal.listeners.append(self._monitor.heard)
         peer.node.is_read_only = config.read_only
         peer.node.mempool.capacity_bytes = config.mempool_bytes

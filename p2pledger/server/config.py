@@ -7,7 +7,7 @@ never_voted     present until the first start: this key has never voted anywhere
 network.toml    what lies between the nodes, if config.json names it
 rules.json      the next rules version and who has approved it, if there is one
 contacts.json   where the validators listen; only in the node of an institution
-original, votes.db.view    tell the files of such a validator from a copy
+original, voted_view    tell the files of such a validator from a copy
 votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      made by the node
 """
 

@@ -5,7 +5,7 @@ following     it has caught up, and is not meant to vote
 waiting       the network has not admitted it, or has given it no seat
 connecting    it hears too few validators
 catching_up   the others have final blocks that it lacks
-observing     it has a seat, but has lost its vote log and does not vote
+observing     it has a seat, and does not vote: its vote log is lost, or it needs a restart
 stalled       work has waited for half a minute or more, and no block has become final
 """
 
@@ -55,10 +55,13 @@ class Health:
 class Monitor:
     """Judges one node when asked. ``least_height``: how far the network is known to be."""
 
-    def __init__(self, peer: Peer, config: ServerConfig, *, may_vote: bool, least_height: int) -> None:
+    def __init__(
+        self, peer: Peer, config: ServerConfig, *, may_vote: bool, least_height: int, knows_votes: bool = False
+    ) -> None:
         self._peer = peer
         self._config = config
         self._may_vote = may_vote
+        self._knows_votes = knows_votes
         self._least_height = least_height
         self._refused_s = float("-inf")
         self._has_caught_up = False
@@ -123,6 +126,8 @@ class Monitor:
             return "waiting", "it has no seat until it is voted in"
         if genesis.engine in ("pos", "dpos") and node.final_version.get(Table.STAKED, key) is None:
             return "following", "it produces no blocks, since nothing is staked on its key"
+        if not self._may_vote and self._knows_votes:
+            return "observing", "it started below its pruned votes; restart it, and it votes again"
         if not self._may_vote:
             return "observing", "its vote log was lost; give it a new key with: p2pledger node rekey"
         return "voting", "it takes part in consensus"

@@ -14,9 +14,18 @@ from p2pledger.server.config import KEY_FILE
 from p2pledger.storage.files import write_durably
 from p2pledger.storage.tables import VOTES_FILE
 
-__all__ = ["ORIGINAL_FILE", "is_marked_original", "mark_original", "require_newest_votes", "require_original"]
+__all__ = [
+    "ORIGINAL_FILE",
+    "VIEW_FILE",
+    "is_marked_original",
+    "mark_original",
+    "require_newest_votes",
+    "require_original",
+]
 
 ORIGINAL_FILE: Final = "original"
+VIEW_FILE: Final = "voted_view"
+"""Not named after the vote log: a copy of ``votes.db*`` must not bring an old one back."""
 
 
 def _fingerprint(directory: Path) -> bytes:
@@ -41,7 +50,7 @@ def require_newest_votes(directory: Path, view: int) -> None:
 
     BadConfiguration ``old_vote_log`` if it reached further before: a file that is overwritten keeps its inode.
     """
-    path = directory / f"{VOTES_FILE}.view"
+    path = directory / VIEW_FILE
     noted = int.from_bytes(path.read_bytes()[:8], "big") if path.exists() else 0
     if view < noted:
         raise BadConfiguration(

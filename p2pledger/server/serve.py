@@ -150,7 +150,7 @@ class _Node:
         nursery: trio.Nursery
         attendant = None
         if isinstance(peer, Peer):
-            attendant = Attendant(peer, self.config, journal, may_vote=self.store.may_vote, now_ms=self.clock.now_ms())
+            attendant = Attendant(peer, self.config, journal, self.store, now_ms=self.clock.now_ms())
 
         def saw(event: Event) -> None:
             if not ready.is_set():
@@ -368,13 +368,13 @@ async def _opened_store(
     try:
         # From here on the vote log itself remembers; a declaration that outlived it would be a lie one day.
         await trio.to_thread.run_sync(remove_durably, never_voted)
-        if store.may_vote and not config.read_only:
+        if store.knows_votes and not config.read_only:
             require_original(config.directory)
             require_newest_votes(config.directory, store.voted_view())
         for note in store.notes:
             journal.write("warning", "store_note", (("sentence", note),))
         yield store
-        if store.may_vote and not config.read_only:
+        if store.knows_votes and not config.read_only:
             require_newest_votes(config.directory, store.voted_view())
     finally:
         with trio.CancelScope(shield=True):

@@ -163,7 +163,8 @@ class Store:
         self._is_closed = False
         self.directory = directory
         self.notes = notes
-        self._knows_votes = may_vote
+        self.knows_votes = may_vote
+        """Whether the vote log was never lost. ``may_vote`` also needs a chain that reaches its pruned votes."""
         self._proved_epoch = 1
         self.first_height = pruning.number_in(chain, "base") or 1
         """The oldest final block that is kept."""
@@ -397,7 +398,7 @@ class Store:
             pruning.set_anchor(self._chain, height)
             self._chain.set_meta("joined", to_u64(height))
         self.first_height = self.anchor_height = self.joined_height = height
-        self.may_vote = self._knows_votes and not self.is_below_pruned_votes()
+        self.may_vote = self.knows_votes and not self.is_below_pruned_votes()
 
     def prune(self, below_height: int, anchor_height: int) -> None:
         """Delete one slice of the blocks below a height, and their votes. The caller has proved the anchor."""

@@ -15,6 +15,7 @@ async def test_a_node_that_cannot_settle_is_not_healthy(mock_clock: MockClock) -
     network.run(10)
     peer, config = network.peers[0], ServerConfig(Path(), "v0")
     assert Monitor(peer, config, may_vote=False, least_height=0).health().state == "observing"
+    assert "restart" in Monitor(peer, config, may_vote=False, least_height=0, knows_votes=True).health().sentence
     assert Monitor(peer, config, may_vote=True, least_height=50).health().sentence == "height 0 of 50 (0 %)"
     monitor = Monitor(peer, config, may_vote=True, least_height=0)
     assert monitor.health().state == "voting"

@@ -35,7 +35,7 @@ from p2pledger.network.effects import (
 )
 from p2pledger.network.peer import Peer
 from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
+from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError
 from p2pledger.primitives.messages import BatchMessage, Chain
 from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.storage_answers import Pruned
@@ -45,6 +45,7 @@ from p2pledger.server.anchor import final_block
 from p2pledger.server.archive import recovery_of
 from p2pledger.server.disk_usage import usage_of
 from p2pledger.server.journal import Journal
+from p2pledger.server.original import mark_original, require_newest_votes
 from p2pledger.server.pruning import prune_directory
 from p2pledger.server.retention import RetainingArchive
 from p2pledger.server.snapshots import with_snapshot
@@ -293,3 +294,24 @@ def test_a_released_program_reads_an_archive_and_refuses_a_pruned_store(tmp_path
     assert said() == ""
     prune_directory(config.directory, 1)
     assert "has format version 2; 1 is known here" in said()
+
+
+async def test_a_copied_vote_log_is_noticed_before_state_sync_lets_it_vote(tmp_path: Path) -> None:
+    config = grown(tmp_path)
+    prune_directory(config.directory, 40)
+    mark_original(config.directory)
+    shutil.copytree(config.directory, tmp_path / "copy", ignore=shutil.ignore_patterns("chain.db*"))
+    with trio.fail_after(20), pytest.raises(BadConfiguration, match="is a copy"):
+        await serve(replace(config, directory=tmp_path / "copy", from_snapshot=True))
+
+
+def test_a_copy_of_the_vote_log_and_its_side_files_is_noticed(tmp_path: Path) -> None:
+    folder = make_directory(tmp_path, GENESIS, NEWCOMER).directory
+    mark_original(folder)
+    require_newest_votes(folder, 5)
+    copies = {path: path.read_bytes() for path in folder.glob("votes.db*")}
+    require_newest_votes(folder, 9)
+    for path, data in copies.items():
+        path.write_bytes(data)
+    with pytest.raises(BadConfiguration, match="older vote log"):
+        require_newest_votes(folder, 5)
