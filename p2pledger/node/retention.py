@@ -36,7 +36,7 @@ class Retention:
         return None
 
     def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
-        """As ``Node.closing``, for an earlier epoch whose closing blocks have not been cleaned away yet."""
+        """As ``Node.closing``, for an earlier epoch. Those of epoch 0, which has no turn, are kept only for a while."""
         return None
 
     def want_turns(self) -> None:

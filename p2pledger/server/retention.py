@@ -9,9 +9,11 @@ from typing import IO, Final
 
 import trio
 
+from p2pledger.ledger.finality import Turn
 from p2pledger.ledger.snapshot import MAX_CHUNK_BYTES
 from p2pledger.node.retention import Retention
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.codec import decode_own
 from p2pledger.server.archive import StoreArchive
 from p2pledger.storage.errors import DamagedStore
 from p2pledger.storage.snapshots import Snapshots, chunk_at
@@ -60,12 +62,22 @@ class RetainingArchive(StoreArchive, Retention):
         header = Block.decode(last.data).header
         certificate = self._store.finalisation_after(header.epoch, header.view)
         if certificate is None:
-            return None
+            return self._closing_in_turn(header)
         blocks, wanted = list[bytes](), certificate.block
         while (stored := self._store.block(wanted)) is not None and stored.height > height:
             blocks.append(stored.data)
             wanted = Block.decode(stored.data).header.parent
-        return (blocks[::-1], certificate.data) if wanted == last.id else None
+        return (blocks[::-1], certificate.data) if wanted == last.id else self._closing_in_turn(header)
+
+    def _closing_in_turn(self, last: Header) -> tuple[list[bytes], bytes] | None:
+        """Closing blocks are cleaned away. But they are empty, and a turn that rests on them keeps their headers."""
+        data = self.turn(last.epoch + 1)
+        if data is None:
+            return None
+        turn = Turn.decode(data)
+        headers = [Header.of(decode_own(one, what="header")) for one in turn.headers]
+        blocks = [Block(header, ()).encode() for header in headers if header.height > last.height]
+        return (blocks, turn.certificate) if blocks else None
 
     def want_turns(self) -> None:
         self.turns_wanted.set()
