@@ -263,6 +263,9 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "head": Tells.PUBLIC,
         "forks": Tells.PUBLIC,  # the identifiers of what fell out go to those who may read everything
         "supply": Tells.PUBLIC,
+        "storage": Tells.PUBLIC,
+        "turns": Tells.PUBLIC,
+        "snapshot": Tells.ALL,
         "view": Tells.OWN,  # as VIEWS says
     }
 )
