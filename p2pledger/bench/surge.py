@@ -67,7 +67,7 @@ class Surge:
     phases: tuple[Phase, ...]
 
 
-async def measure(block_bytes: int, seconds: float, say: Callable[[str], None]) -> Surge:
+async def measure(block_bytes: int, seconds: float, say: Callable[[str], None], vote_at: float = _VOTE_AT) -> Surge:
     """Runs it on a new cluster. Phases for which the load ended too early are left out."""
     if not 1 <= seconds <= 600:
         raise InvalidInput("a surge lasts from 1 to 600 seconds", code="usage")
@@ -102,11 +102,11 @@ async def measure(block_bytes: int, seconds: float, say: Callable[[str], None]) 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(load.run)
             await load.opened.wait()
-            await trio.sleep_until(load.started_s + _VOTE_AT * seconds)
+            await trio.sleep_until(load.started_s + vote_at * seconds)
             say(f"voting for blocks of {_FACTOR * block_bytes:,} bytes")
             height = await _vote(cluster, _FACTOR * block_bytes)
     phases = _phases(load, height, block_bytes, seconds)
-    return Surge(rate, load.count, load.result().committed, phases[0].seconds - _VOTE_AT * seconds, phases)
+    return Surge(rate, load.count, load.result().committed, phases[0].seconds - vote_at * seconds, phases)
 
 
 async def _vote(cluster: Cluster, block_bytes: int) -> int:

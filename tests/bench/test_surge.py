@@ -8,7 +8,9 @@ from p2pledger.bench.surge import measure
 
 @pytest.mark.slow
 def test_a_vote_under_load_makes_blocks_four_times_as_large() -> None:
-    surge = trio.run(measure, 16_384, 8.0, print)
+    # Votes queue behind trades, the longer the slower the machine is. The load has to outlast them.
+    surge = trio.run(measure, 16_384, 24.0, print, 0.07)
+    print(surge)
     before, catching_up, *_ = surge.phases
     assert surge.committed == surge.submitted
     assert 28 <= before.fullest_block <= 16_384 // 440, "blocks were full"

@@ -85,10 +85,10 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
 
         for name in cluster.nodes[2:]:
             await cluster.kill(name)
-        set_clocks(at(day, 14, 1))
-        await trio.sleep(2)  # The two that are left try to make the block of 14:00.
-        assert [await final_ms(trade) for trade in locked] == [0, 0]
+        # Straight to the morning: a block that was proposed at 14:00 could still get its votes then, with its old time.
         set_clocks(at(day + 1, 8, 30))
+        await trio.sleep(2)  # The two that are left try to make a block.
+        assert [await final_ms(trade) for trade in locked] == [0, 0]
         async with trio.open_nursery() as nursery:
             for name in cluster.nodes[2:]:
                 nursery.start_soon(cluster.restart, name)

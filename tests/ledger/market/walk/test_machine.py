@@ -67,8 +67,8 @@ class Market(RuleBasedStateMachine):
         self._step(chance, 32, 36)
 
     @rule(chance=CHANCE)
-    def describe_and_admit(self, chance: int) -> None:
-        self._step(chance, 37, 44)
+    def describe_admit_and_draft(self, chance: int) -> None:
+        self._step(chance, 37, 49)
 
     @rule(chance=CHANCE)
     def agree_and_settle(self, chance: int) -> None:
@@ -103,8 +103,8 @@ class Market(RuleBasedStateMachine):
         self._step(chance, 104, 115)
 
     @rule(chance=CHANCE)
-    def attest_latency(self, chance: int) -> None:
-        self._step(chance, 25, 25)
+    def govern_and_recover(self, chance: int) -> None:
+        self._step(chance, 18, 31)
 
     @rule(chance=CHANCE)
     def do_several_things_at_once(self, chance: int) -> None:
@@ -135,7 +135,8 @@ def test_whatever_everybody_does_the_books_add_up_and_nothing_is_refused_that_wa
     assert Market.tally.steps >= STEPS
     # What is rare may not come in so many stories; that it cannot come at all would show in twice as many, too.
     for number in range(SERIES, 2 * SERIES):
-        if Market.tally.missing():
+        if missing := Market.tally.missing():
+            print(f"after {number} series still missing: {', '.join(missing)}")
             tell(number)
     print(f"\n{Market.tally.table()}")
     assert Market.tally.missing() == []
