@@ -13,8 +13,8 @@ from p2pledger.bench.machine import cpu_model
 from p2pledger.bench.pretrade import Checker
 from p2pledger.bench.settling import Plan, run_plan
 from p2pledger.load.generator import percentile
-from p2pledger.primitives.credit_statements import MOST_CHECKS
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.responses.credit import MOST_CHECKS
 
 
 class Steps:

@@ -37,18 +37,18 @@ from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.history import first_history, history_of
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import execute_block
-from p2pledger.primitives.blocks import Block, sign_batch
-from p2pledger.primitives.genesis import Genesis, Member, Register
-from p2pledger.primitives.history import History
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.blocks import Block, sign_batch
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, FinalRecord
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import AssetKind, account_opened
-from p2pledger.primitives.parameters import limits_of
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.records import BatchRecord, BlockRecord, FinalRecord
-from p2pledger.primitives.rules import NEWEST_RULES
-from p2pledger.primitives.transactions import Define, Issue, Open, Operation, Transaction
-from p2pledger.primitives.validators import Validator
+from p2pledger.primitives.responses.history import History
 from p2pledger.server.config import INDEX_FOLDER, ServerConfig, write_node_directory
 from p2pledger.server.index.past import Past
 from p2pledger.storage.index import Index

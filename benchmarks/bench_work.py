@@ -29,13 +29,13 @@ from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Holding, Table, holding_key
 from p2pledger.ledger.transition import execute_block, execute_block_in_python
+from p2pledger.primitives.chain.transactions import OPERATIONS, Transfer, read_operation
+from p2pledger.primitives.chain.work import COSTS, DEFAULT_WORK, DUE_WORK, LEGS_INCLUDED, WORK
 from p2pledger.primitives.codec import decode, encode
-from p2pledger.primitives.forms import Operation, operation_name
 from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Instruct, Leg, LockInstruction, Origin, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.orders import Order, Power
-from p2pledger.primitives.transactions import OPERATIONS, Transfer, read_operation
-from p2pledger.primitives.work import COSTS, DEFAULT_WORK, DUE_WORK, LEGS_INCLUDED, WORK
+from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, account
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk.room import SeededDice

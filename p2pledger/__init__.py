@@ -20,12 +20,8 @@ if TYPE_CHECKING:
     from p2pledger.cluster.keyfiles import KeyFile
     from p2pledger.cluster.local import Cluster
     from p2pledger.light.client import LightClient
-    from p2pledger.primitives.errors import SignerFailed
-    from p2pledger.primitives.genesis import Genesis
-    from p2pledger.primitives.keys import Keypair
-    from p2pledger.primitives.names import asset_id
-    from p2pledger.primitives.reasons import Reason
-    from p2pledger.primitives.transactions import (
+    from p2pledger.primitives.chain.genesis import Genesis
+    from p2pledger.primitives.chain.transactions import (
         Define,
         Issue,
         Lock,
@@ -38,6 +34,10 @@ if TYPE_CHECKING:
         Transfer,
         delivery_versus_payment,
     )
+    from p2pledger.primitives.errors import SignerFailed
+    from p2pledger.primitives.keys import Keypair
+    from p2pledger.primitives.names import asset_id
+    from p2pledger.primitives.reasons import Reason
     from p2pledger.signers.external import ExternalSigner
 
 __version__ = "0.1.0"
@@ -77,7 +77,7 @@ __all__ = [
     "delivery_versus_payment",
 ]
 
-_TRANSACTIONS = "p2pledger.primitives.transactions"
+_TRANSACTIONS = "p2pledger.primitives.chain.transactions"
 # The module in which each public name lives; `core` is a module itself.
 _HOMES = {
     "Changed": "p2pledger.api.events",
@@ -90,7 +90,7 @@ _HOMES = {
     "ExternalSigner": "p2pledger.signers.external",
     "PostedDraft": "p2pledger.api.posted",
     "Event": "p2pledger.api.events",
-    "Genesis": "p2pledger.primitives.genesis",
+    "Genesis": "p2pledger.primitives.chain.genesis",
     "Issue": _TRANSACTIONS,
     "Keypair": "p2pledger.primitives.keys",
     "Ledger": "p2pledger.api.ledger",

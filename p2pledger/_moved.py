@@ -1,15 +1,13 @@
-"""Where things that moved are found: the one table of old import paths, and who looks into it.
+"""Keeps the import paths of released versions working.
 
-A program that names a module, or a name in a module, by an earlier path gets the very object that lives elsewhere now.
-It is looked up on first use and not before, so an old path never makes two modules import each other.
+An old path gives the same object as the present one. It is resolved at its first use, so it causes no import cycle.
 
-* A module that moved whole stands in ``MODULES``. ``install`` puts a finder behind Python's own: it is asked only for
-  what no file answers to.
-* A name that left a module which is still there stands in ``NAMES``. That module says so in one line::
+* ``MODULES`` lists the modules that moved. ``install`` adds the import hook for them.
+* ``NAMES`` lists single names that left a module. That module needs one line::
 
       __getattr__ = moved_names(__name__)
 
-The package itself uses the new paths only (``tests/test_moved.py``).
+The package itself uses present paths only (``tests/test_moved.py``).
 """
 
 from __future__ import annotations
@@ -24,47 +22,202 @@ from typing import Final
 
 __all__ = ["MODULES", "NAMES", "install", "moved_names"]
 
+_BY_PACKAGE: Final = {
+    "p2pledger.ledger.market": {
+        "buckets": "ledger.market.holdings.buckets",
+        "calendars": "ledger.market.conditions.calendars",
+        "claims": "ledger.market.conditions.claims",
+        "custody": "ledger.market.conditions.custody",
+        "due": "ledger.market.holdings.due",
+        "escrow": "ledger.market.features.escrow.rules",
+        "flags": "ledger.market.holdings.flags",
+        "governance": "ledger.market.features.governance",
+        "guards": "ledger.market.move",
+        "holders": "ledger.market.conditions.holders",
+        "instructions": "ledger.market.features.settlement.rows",
+        "instruments": "ledger.market.conditions.instruments",
+        "links": "ledger.market.features.links.rules",
+        "listing": "ledger.market.features.instruments.listing",
+        "lookalikes": "ledger.market.conditions.lookalikes",
+        "matching": "ledger.market.features.settlement.matching",
+        "mirrors": "ledger.market.features.instruments.mirrors",
+        "money": "ledger.market.conditions.money",
+        "movement": "ledger.market.holdings.movement",
+        "offers": "ledger.market.features.offers.rules",
+        "omnibus": "ledger.market.conditions.omnibus",
+        "order_checks": "ledger.market.features.orders.invariants",
+        "order_guard": "ledger.market.conditions.order_guard",
+        "order_rules": "ledger.market.features.orders.rules",
+        "orders": "ledger.market.conditions.orders",
+        "parties": "ledger.market.conditions.parties",
+        "payments": "ledger.market.features.payments.rules",
+        "permissions": "ledger.market.conditions.permissions",
+        "powers": "ledger.market.conditions.powers",
+        "registration": "ledger.market.features.parties.registration",
+        "rulebook": "ledger.market.conditions.rulebook",
+        "settlement": "ledger.market.features.settlement.settling",
+        "takings": "ledger.market.features.orders.seizure",
+        "venues": "ledger.market.conditions.venues",
+        "views": "ledger.market.overview.views",
+    },
+    "p2pledger.ledger.market.conditions": {
+        "calendar_rules": "ledger.market.features.calendars.rules",
+        "fail_rules": "ledger.market.features.settlement.fails.settings",
+        "listing": "ledger.market.features.instruments.listing",
+        "mirrors": "ledger.market.features.instruments.mirrors",
+        "registration": "ledger.market.features.parties.registration",
+    },
+    "p2pledger.ledger.market.dealings": {
+        "agenda": "ledger.market.agenda",
+        "agreement": "ledger.market.features.settlement.agreement",
+        "bonds": "ledger.market.features.corporate_actions.bonds",
+        "closures": "ledger.market.features.settlement.closures",
+        "commitments": "ledger.market.features.settlement.credit.commitments",
+        "contract_rules": "ledger.market.features.contracts.rules",
+        "contract_terms": "ledger.market.features.contracts.terms",
+        "contracts": "ledger.market.features.contracts.execution",
+        "credit": "ledger.market.features.settlement.credit.usage",
+        "credit_rules": "ledger.market.features.settlement.credit.rules",
+        "drafts": "ledger.market.features.drafts.rules",
+        "encumbrancers": "ledger.market.catalogue",
+        "escrow": "ledger.market.features.escrow.rules",
+        "fails": "ledger.market.features.settlement.fails",
+        "instruction_rules": "ledger.market.features.settlement.instruction_rules",
+        "instructions": "ledger.market.features.settlement.rows",
+        "links": "ledger.market.features.links.rules",
+        "margin": "ledger.market.features.contracts.margin",
+        "market_claims": "ledger.market.features.settlement.market_claims",
+        "matching": "ledger.market.features.settlement.matching",
+        "netting": "ledger.market.features.netting",
+        "offers": "ledger.market.features.offers.rules",
+        "order_rules": "ledger.market.features.orders.rules",
+        "payments": "ledger.market.features.payments.rules",
+        "porting": "ledger.market.features.recovery.porting",
+        "recovery": "ledger.market.features.recovery.rules",
+        "redemption": "ledger.market.features.corporate_actions.redemption",
+        "repo": "ledger.market.features.repo",
+        "servicing": "ledger.market.features.corporate_actions.servicing",
+        "settlement": "ledger.market.features.settlement.settling",
+        "takings": "ledger.market.features.orders.seizure",
+    },
+    "p2pledger.ledger.market.dealings.fails": {
+        "collection": "ledger.market.features.settlement.fails.collection",
+        "parts": "ledger.market.features.settlement.fails.parts",
+        "penalties": "ledger.market.features.settlement.fails.penalties",
+        "penalty_rows": "ledger.market.features.settlement.fails.penalty_rows",
+        "rules": "ledger.market.features.settlement.fails.rules",
+    },
+    "p2pledger.ledger.market.dealings.netting": {
+        "admission": "ledger.market.features.netting.admission",
+        "closing": "ledger.market.features.netting.closing",
+        "cover": "ledger.market.features.netting.cover",
+        "cycles": "ledger.market.features.netting.cycles",
+        "defaults": "ledger.market.features.netting.defaults",
+        "novation": "ledger.market.features.netting.novation",
+        "removal": "ledger.market.features.netting.removal",
+        "rules": "ledger.market.features.netting.rules",
+    },
+    "p2pledger.ledger.market.dealings.repo": {
+        "checks": "ledger.market.features.repo.checks",
+        "close_out": "ledger.market.features.repo.close_out",
+        "cover": "ledger.market.features.repo.cover",
+        "deadlines": "ledger.market.features.repo.deadlines",
+        "delivery": "ledger.market.features.repo.delivery",
+        "events": "ledger.market.features.repo.events",
+        "income": "ledger.market.features.repo.income",
+        "legs": "ledger.market.features.repo.legs",
+        "margin": "ledger.market.features.repo.margin",
+        "opening": "ledger.market.features.repo.opening",
+        "rows": "ledger.market.features.repo.rows",
+    },
+    "p2pledger.ledger.market.governance": {
+        "changes": "ledger.market.features.governance.changes",
+        "count": "ledger.market.features.governance.count",
+        "members": "ledger.market.features.governance.members",
+        "progress": "ledger.market.features.governance.progress",
+        "rows": "ledger.market.features.governance.rows",
+        "rules": "ledger.market.features.governance.rules",
+        "seats": "ledger.market.features.governance.seats",
+    },
+    "p2pledger.ledger.market.reading": {
+        "authority": "ledger.market.features.orders.views",
+        "breaks": "ledger.market.features.instruments.views",
+        "capacity": "ledger.market.features.validators.capacity_view",
+        "checks": "ledger.market.features.orders.invariants",
+        "contracts": "ledger.market.features.contracts.views",
+        "credit": "ledger.market.features.settlement.credit.views",
+        "directory": "ledger.market.overview.directory",
+        "drafts": "ledger.market.features.drafts.views",
+        "evidence": "ledger.market.features.validators.evidence_view",
+        "fails": "ledger.market.features.settlement.fails.views",
+        "holdings": "ledger.market.overview.holdings",
+        "income": "ledger.market.features.corporate_actions.views",
+        "instructions": "ledger.market.features.settlement.views",
+        "money_supply": "ledger.market.features.payments.views",
+        "netting": "ledger.market.features.netting.views",
+        "proposals": "ledger.market.features.governance.views",
+        "reasons": "ledger.market.features.settlement.reasons",
+        "recovery": "ledger.market.features.recovery.views",
+        "repos": "ledger.market.features.repo.views",
+        "rulebook": "ledger.market.features.governance.rulebook_view",
+        "settled": "ledger.market.overview.settled",
+        "shortages": "ledger.market.overview.shortages",
+        "tasks": "ledger.market.overview.tasks",
+        "views": "ledger.market.overview.views",
+    },
+    "p2pledger.network": {
+        "tls": "network.transport.tls",
+    },
+    "p2pledger.primitives": {
+        "amounts": "primitives.text.amounts",
+        "answers": "primitives.responses.queries",
+        "blocks": "primitives.chain.blocks",
+        "capacity": "primitives.chain.capacity",
+        "changes": "primitives.market.changes",
+        "credit_statements": "primitives.responses.credit",
+        "dates": "primitives.text.dates",
+        "evidence": "primitives.chain.evidence",
+        "evidence_statements": "primitives.responses.evidence",
+        "fail_statements": "primitives.responses.fails",
+        "field_texts": "primitives.notation.values",
+        "field_types": "primitives.schema.field_types",
+        "field_words": "primitives.notation.descriptions",
+        "fields": "primitives.schema.fields",
+        "forms": "primitives.schema.forms",
+        "forms_text": "primitives.notation.operations",
+        "genesis": "primitives.chain.genesis",
+        "governance_statements": "primitives.responses.governance",
+        "history": "primitives.responses.history",
+        "key_statements": "primitives.responses.keys",
+        "messages": "primitives.chain.messages",
+        "netting_statements": "primitives.responses.netting",
+        "parameters": "primitives.chain.parameters",
+        "rates": "primitives.text.rates",
+        "records": "primitives.chain.records",
+        "repo_statements": "primitives.responses.repos",
+        "rules": "primitives.chain.activation",
+        "saved_tables": "primitives.text.saved_tables",
+        "saved_text": "primitives.text.saved_text",
+        "shown": "primitives.text.display",
+        "statements": "primitives.responses.views",
+        "storage_answers": "primitives.responses.storage",
+        "transactions": "primitives.chain.transactions",
+        "typed_text": "primitives.text.typed_text",
+        "typed_times": "primitives.text.typed_times",
+        "validators": "primitives.chain.validators",
+        "votes": "primitives.chain.votes",
+        "work": "primitives.chain.work",
+    },
+}
+"""Old package -> {old module in it -> its present path below p2pledger}."""
+
 MODULES: Final[Mapping[str, str]] = MappingProxyType(
-    {
-        "p2pledger.ledger.market.agenda": "p2pledger.ledger.market.dealings.agenda",
-        "p2pledger.ledger.market.buckets": "p2pledger.ledger.market.holdings.buckets",
-        "p2pledger.ledger.market.calendars": "p2pledger.ledger.market.conditions.calendars",
-        "p2pledger.ledger.market.claims": "p2pledger.ledger.market.conditions.claims",
-        "p2pledger.ledger.market.custody": "p2pledger.ledger.market.conditions.custody",
-        "p2pledger.ledger.market.due": "p2pledger.ledger.market.holdings.due",
-        "p2pledger.ledger.market.escrow": "p2pledger.ledger.market.dealings.escrow",
-        "p2pledger.ledger.market.flags": "p2pledger.ledger.market.holdings.flags",
-        "p2pledger.ledger.market.guards": "p2pledger.ledger.market.move",
-        "p2pledger.ledger.market.holders": "p2pledger.ledger.market.conditions.holders",
-        "p2pledger.ledger.market.instructions": "p2pledger.ledger.market.dealings.instructions",
-        "p2pledger.ledger.market.instruments": "p2pledger.ledger.market.conditions.instruments",
-        "p2pledger.ledger.market.links": "p2pledger.ledger.market.dealings.links",
-        "p2pledger.ledger.market.listing": "p2pledger.ledger.market.conditions.listing",
-        "p2pledger.ledger.market.lookalikes": "p2pledger.ledger.market.conditions.lookalikes",
-        "p2pledger.ledger.market.matching": "p2pledger.ledger.market.dealings.matching",
-        "p2pledger.ledger.market.mirrors": "p2pledger.ledger.market.conditions.mirrors",
-        "p2pledger.ledger.market.money": "p2pledger.ledger.market.conditions.money",
-        "p2pledger.ledger.market.movement": "p2pledger.ledger.market.holdings.movement",
-        "p2pledger.ledger.market.offers": "p2pledger.ledger.market.dealings.offers",
-        "p2pledger.ledger.market.omnibus": "p2pledger.ledger.market.conditions.omnibus",
-        "p2pledger.ledger.market.order_checks": "p2pledger.ledger.market.reading.checks",
-        "p2pledger.ledger.market.order_guard": "p2pledger.ledger.market.conditions.order_guard",
-        "p2pledger.ledger.market.order_rules": "p2pledger.ledger.market.dealings.order_rules",
-        "p2pledger.ledger.market.orders": "p2pledger.ledger.market.conditions.orders",
-        "p2pledger.ledger.market.parties": "p2pledger.ledger.market.conditions.parties",
-        "p2pledger.ledger.market.payments": "p2pledger.ledger.market.dealings.payments",
-        "p2pledger.ledger.market.permissions": "p2pledger.ledger.market.conditions.permissions",
-        "p2pledger.ledger.market.powers": "p2pledger.ledger.market.conditions.powers",
-        "p2pledger.ledger.market.registration": "p2pledger.ledger.market.conditions.registration",
-        "p2pledger.ledger.market.rulebook": "p2pledger.ledger.market.conditions.rulebook",
-        "p2pledger.ledger.market.settlement": "p2pledger.ledger.market.dealings.settlement",
-        "p2pledger.ledger.market.takings": "p2pledger.ledger.market.dealings.takings",
-        "p2pledger.ledger.market.venues": "p2pledger.ledger.market.conditions.venues",
-        "p2pledger.ledger.market.views": "p2pledger.ledger.market.reading.views",
-        "p2pledger.network.tls": "p2pledger.network.transport.tls",
-    }
+    {f"{package}.{old}": f"p2pledger.{new}" for package, moved in _BY_PACKAGE.items() for old, new in moved.items()}
 )
-"""old module -> the module that it is now"""
+"""Old module -> present module."""
+
+_DISSOLVED: Final = frozenset({"p2pledger.ledger.market.dealings"})
+"""Packages whose modules went to several places. Each imports as an empty package."""
 
 NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
     {
@@ -84,21 +237,21 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
             "running_state": "p2pledger.cluster.control:running_state",
         },
         "p2pledger.ledger.market.conditions.calendars": {
-            "RULES": "p2pledger.ledger.market.conditions.calendar_rules:RULES"
+            "RULES": "p2pledger.ledger.market.features.calendars.rules:RULES"
         },
         "p2pledger.ledger.market.conditions.money": {
-            "BankLine": "p2pledger.ledger.market.reading.money_supply:BankLine",
-            "SupplyOfMoney": "p2pledger.ledger.market.reading.money_supply:SupplyOfMoney",
-            "supply_of_money": "p2pledger.ledger.market.reading.money_supply:supply_of_money",
+            "BankLine": "p2pledger.ledger.market.features.payments.views:BankLine",
+            "SupplyOfMoney": "p2pledger.ledger.market.features.payments.views:SupplyOfMoney",
+            "supply_of_money": "p2pledger.ledger.market.features.payments.views:supply_of_money",
         },
         "p2pledger.ledger.market.conditions.orders": {
             "Held": "p2pledger.ledger.market.conditions.held:Held",
             "holds_on": "p2pledger.ledger.market.conditions.held:holds_on",
         },
-        "p2pledger.ledger.market.dealings.instructions": {
-            "RULES": "p2pledger.ledger.market.dealings.instruction_rules:RULES",
-            "close": "p2pledger.ledger.market.dealings.agreement:close",
-            "expire_instruction": "p2pledger.ledger.market.dealings.agreement:expire_instruction",
+        "p2pledger.ledger.market.features.settlement.rows": {
+            "RULES": "p2pledger.ledger.market.features.settlement.instruction_rules:RULES",
+            "close": "p2pledger.ledger.market.features.settlement.agreement:close",
+            "expire_instruction": "p2pledger.ledger.market.features.settlement.agreement:expire_instruction",
             "same_party": "p2pledger.ledger.market.conditions.parties:same_party",
         },
         "p2pledger.ledger.market.holdings.movement": {"move": "p2pledger.ledger.market.move:move"},
@@ -128,6 +281,8 @@ class _MovedModules(MetaPathFinder, Loader):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
+        if fullname in _DISSOLVED:
+            return ModuleSpec(fullname, None, is_package=True)
         return ModuleSpec(fullname, self) if fullname in MODULES else None
 
     def exec_module(self, module: ModuleType) -> None:
@@ -138,7 +293,8 @@ class _MovedModules(MetaPathFinder, Loader):
 def install() -> None:
     """Makes the old paths of ``MODULES`` importable. Called once, by the package root."""
     if not any(isinstance(finder, _MovedModules) for finder in sys.meta_path):
-        sys.meta_path.append(_MovedModules())
+        # First, or Python would find the files of a moved package and load them again under their old names.
+        sys.meta_path.insert(0, _MovedModules())
 
 
 def moved_names(module: str) -> Callable[[str], object]:

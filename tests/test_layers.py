@@ -92,7 +92,7 @@ MAP["sync"] = frozenset({"primitives", "api", "cluster"})
 MAP["aio"] = MAP["sync"] | {"sync"}
 MAP["pytest_plugin"] = frozenset({"cluster", "sync"})
 
-MARKET = ("holdings", "conditions", "governance", "move", "dealings", "reading")
+MARKET = ("holdings", "conditions", "move", "reading", "feature", "features", "catalogue", "agenda", "overview")
 """The floors inside ledger/market/, the lowest first: each imports only from itself and from those before it."""
 
 PURE_FLOORS = frozenset({"primitives", "contracts", "ledger", "consensus", "node", "network"})

@@ -22,11 +22,11 @@ import p2pledger
 from p2pledger.cli.app import app
 from p2pledger.cli.output import ExitCode
 from p2pledger.cluster import directory, institution
+from p2pledger.ledger.market.features.settlement.reasons import MEANINGS as MEANINGS_OF_CODES
 from p2pledger.ledger.market.reading import readers
-from p2pledger.ledger.market.reading.reasons import MEANINGS as MEANINGS_OF_CODES
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives.forms import Operation, operation_name
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.schema.forms import Operation, operation_name
 from p2pledger.server import config, health
 from tests.golden import check_golden
 

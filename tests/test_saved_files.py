@@ -23,8 +23,8 @@ from p2pledger.demo.scenario import read_scenario
 from p2pledger.load.arrivals import Arrivals
 from p2pledger.load.tape import read_bars
 from p2pledger.network.topology import Topology
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.validators import Validator
 from p2pledger.server.config import load_config, load_keypair, load_manifest
 from p2pledger.server.rules_file import RulesProposal
 from tests.load.test_tape import HEADER, ROW

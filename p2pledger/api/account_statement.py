@@ -25,13 +25,13 @@ from p2pledger.api.client import Client, RequestFailed
 from p2pledger.api.events import Changed, Events, Moved
 from p2pledger.api.index import earlier, index_of
 from p2pledger.api.ledger import Ledger, all_decimals
-from p2pledger.primitives.dates import day_text
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.history import Moment
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.statements import PositionLine
-from p2pledger.primitives.typed_times import read_day
+from p2pledger.primitives.responses.history import Moment
+from p2pledger.primitives.responses.views import PositionLine
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.typed_times import read_day
 
 __all__ = ["AccountStatement", "Balance", "Line", "Span", "account_statement"]
 

@@ -11,10 +11,10 @@ from inspect import signature
 from typing import Annotated, Any, Final, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
 
 from p2pledger.api.connection import RequestFailed
+from p2pledger.primitives.chain.transactions import Operation, read_operation
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.transactions import Operation, read_operation
 
 __all__ = ["checked", "readable", "signers"]
 

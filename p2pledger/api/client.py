@@ -39,7 +39,8 @@ from p2pledger.api.outcomes import News, Outcome, Refused
 from p2pledger.api.questions import Viewed
 from p2pledger.api.submissions import MAX_SUBMITTED, Progressions, Settlements, Submission
 from p2pledger.network.transport import CannotConnect
-from p2pledger.primitives.answers import (
+from p2pledger.primitives.chain.messages import ProgressStatus
+from p2pledger.primitives.responses.queries import (
     AssetLine,
     AssetsAnswer,
     BlockAnswer,
@@ -60,7 +61,6 @@ from p2pledger.primitives.answers import (
     SupplyAnswer,
     SupplyLine,
 )
-from p2pledger.primitives.messages import ProgressStatus
 
 __all__ = [
     "MAX_SUBMITTED",

@@ -22,10 +22,10 @@ from p2pledger.network.transport import (
     connect,
     open_session,
 )
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, Message, Query, Submit, Submitted, decode_message
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import Answer, Message, Query, Submit, Submitted, decode_message
 from p2pledger.primitives.names import account_named
 
 __all__ = ["Connection", "ConnectionLost", "NodeRefused", "Place", "Question", "RequestFailed", "TimedOut"]

@@ -28,14 +28,14 @@ from p2pledger.api.outcomes import Outcome
 from p2pledger.api.past import from_blocks, judged
 from p2pledger.api.submissions import Submissions, groups_of
 from p2pledger.network.transport import Session
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.field_types import Account
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.transactions import Operation, SignedTransaction, Transaction
+from p2pledger.primitives.schema.field_types import Account
 
 __all__ = ["Deliveries", "NotFinalInTime", "WentBack"]
 

@@ -21,17 +21,17 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
 from p2pledger.primitives.codec import Fields, decode, encode
-from p2pledger.primitives.dates import time_text
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.forms import operation_name
-from p2pledger.primitives.forms_text import Names, operation_plain
 from p2pledger.primitives.hashing import DRAFT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
+from p2pledger.primitives.notation.operations import Names, operation_plain
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.shown import html_table, visible
-from p2pledger.primitives.transactions import Operation, Transaction, decode_operation
+from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.text.dates import time_text
+from p2pledger.primitives.text.display import html_table, visible
 from p2pledger.storage.files import write_durably
 
 __all__ = ["MAX_DRAFT_BYTES", "Draft", "agreed_drafts", "aligned", "operation_rows", "require_shown"]

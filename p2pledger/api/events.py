@@ -25,16 +25,23 @@ from p2pledger.api.connection import ConnectionLost, NodeRefused
 from p2pledger.api.index import Index, index_of
 from p2pledger.api.questions import Questions
 from p2pledger.network.transport import CannotConnect
+from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_texts import Names, field_value
-from p2pledger.primitives.fields import Account, AssetName
-from p2pledger.primitives.forms import operation_name, reader_of
-from p2pledger.primitives.history import ENTRY_KINDS, BlockEntries, DealingEntry, EventsAnswer, MovementEntry, Position
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.transactions import OPERATIONS
+from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.responses.history import (
+    ENTRY_KINDS,
+    BlockEntries,
+    DealingEntry,
+    EventsAnswer,
+    MovementEntry,
+    Position,
+)
+from p2pledger.primitives.schema.fields import Account, AssetName
+from p2pledger.primitives.schema.forms import operation_name, reader_of
 
 __all__ = ["Changed", "Event", "Events", "Moved", "events_of", "position_of"]
 

@@ -17,11 +17,11 @@ import trio
 from p2pledger.api.connection import Connection, NodeRefused, Place, RequestFailed
 from p2pledger.api.questions import Questions, Viewed
 from p2pledger.network.transport import CannotConnect
+from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.history import EventsAnswer, IndexStatus, Moment, OutcomesAnswer, Position
-from p2pledger.primitives.messages import MAX_MESSAGE_BYTES
-from p2pledger.primitives.typed_times import read_day, read_time
+from p2pledger.primitives.responses.history import EventsAnswer, IndexStatus, Moment, OutcomesAnswer, Position
+from p2pledger.primitives.text.typed_times import read_day, read_time
 
 __all__ = ["Earlier", "Index", "earlier", "index_of", "read_moment"]
 

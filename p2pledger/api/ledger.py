@@ -32,17 +32,17 @@ from p2pledger.api.posted import PostedDraft, PostedDrafts
 from p2pledger.api.references import INSTRUCTION, instruction_meant
 from p2pledger.api.signing import keys_for
 from p2pledger.api.zones import with_offsets
+from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_texts import Names, field_value
-from p2pledger.primitives.fields import Account, Reference
-from p2pledger.primitives.forms_text import operation_of
-from p2pledger.primitives.key_statements import Recovery
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.operations import operation_of
+from p2pledger.primitives.notation.values import Names, field_value
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.shown import html_table
-from p2pledger.primitives.transactions import Operation
+from p2pledger.primitives.responses.keys import Recovery
+from p2pledger.primitives.schema.fields import Account, Reference
+from p2pledger.primitives.text.display import html_table
 
 __all__ = ["Holdings", "Ledger", "all_decimals", "drafted", "named_accounts", "signed_by"]
 

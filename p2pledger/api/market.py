@@ -7,9 +7,9 @@ from inspect import Parameter, Signature, getdoc, signature
 from typing import Any, Generic, TypeVar
 
 from p2pledger.api.zones import ZONED
-from p2pledger.primitives.field_texts import NAMES
-from p2pledger.primitives.field_words import expected, meant
-from p2pledger.primitives.forms_text import may_be_left_out
+from p2pledger.primitives.notation.descriptions import expected, meant
+from p2pledger.primitives.notation.operations import may_be_left_out
+from p2pledger.primitives.notation.values import NAMES
 
 __all__ = ["Market"]
 

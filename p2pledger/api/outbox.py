@@ -27,10 +27,10 @@ from typing import Final
 import trio
 
 from p2pledger.api.outcomes import Outcome
+from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.forms import Salt
-from p2pledger.primitives.transactions import Operation, SignedTransaction
+from p2pledger.primitives.schema.forms import Salt
 
 __all__ = ["Kept", "Outbox", "digest_of"]
 

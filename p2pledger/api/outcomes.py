@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from p2pledger.primitives.chain.messages import Progress, ProgressStatus, Settled
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.messages import Progress, ProgressStatus, Settled
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
-from p2pledger.primitives.shown import html_table
+from p2pledger.primitives.text.display import html_table
 
 __all__ = ["News", "Outcome", "Refused", "outcomes_of"]
 

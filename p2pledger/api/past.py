@@ -15,10 +15,10 @@ from p2pledger.api.index import index_of
 from p2pledger.api.outcomes import Outcome
 from p2pledger.api.questions import Questions
 from p2pledger.network.transport import CannotConnect
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.parameters import limits_of
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.transactions import SignedTransaction
 
 __all__ = ["from_blocks", "from_index", "judged", "outcomes_in"]
 

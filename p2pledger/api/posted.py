@@ -15,12 +15,9 @@ from typing import Final
 from p2pledger.api.client import Client, Outcome
 from p2pledger.api.drafts import Draft, aligned, operation_rows
 from p2pledger.api.signing import keys_for
-from p2pledger.primitives.dates import time_text
+from p2pledger.primitives.chain.transactions import Operation, decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.field_texts import Names
-from p2pledger.primitives.forms_text import operation_of
-from p2pledger.primitives.key_statements import DraftLine
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.drafts import (
@@ -31,12 +28,15 @@ from p2pledger.primitives.market.drafts import (
     SignDraft,
     encoded,
 )
+from p2pledger.primitives.notation.operations import operation_of
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.shown import html_table, visible
-from p2pledger.primitives.transactions import Operation, decode_operation
-from p2pledger.primitives.typed_text import narrow
-from p2pledger.primitives.typed_times import read_time
+from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.text.dates import time_text
+from p2pledger.primitives.text.display import html_table, visible
+from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.typed_times import read_time
 
 __all__ = ["PostedDraft", "PostedDrafts"]
 

@@ -7,16 +7,16 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger.primitives.changes import CHANGES, AdmitMember, Change, change_name, decode_change
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.field_words import meant
-from p2pledger.primitives.forms import Record, form_of
-from p2pledger.primitives.forms_text import Names, Plain, form_plain, operation_of, value_of
+from p2pledger.primitives.market.changes import CHANGES, AdmitMember, Change, change_name, decode_change
 from p2pledger.primitives.market.governance import NO_CHANGE, Decree, Option, Propose
 from p2pledger.primitives.names import account_named
-from p2pledger.primitives.saved_text import text_of, toml_of
-from p2pledger.primitives.shown import visible
-from p2pledger.primitives.typed_text import narrow
+from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.notation.operations import Names, Plain, form_plain, operation_of, value_of
+from p2pledger.primitives.schema.forms import Record, form_of
+from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.typed_text import narrow
 
 __all__ = ["ProposalFile", "change_plain", "change_text", "option_names", "ranking_of"]
 

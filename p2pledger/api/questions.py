@@ -12,7 +12,18 @@ import trio
 from p2pledger.api.arguments import checked
 from p2pledger.api.connection import Connection, RequestFailed
 from p2pledger.network.transport import Session
-from p2pledger.primitives.answers import (
+from p2pledger.primitives.chain.capacity import Capacity
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
+from p2pledger.primitives.responses.evidence import EvidenceList
+from p2pledger.primitives.responses.fails import FailRules, Penalties
+from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, Rulebook
+from p2pledger.primitives.responses.history import IndexAnswer
+from p2pledger.primitives.responses.keys import DraftLine, DraftList, Recovery
+from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, Losses, NettingMarket
+from p2pledger.primitives.responses.queries import (
     AssetsAnswer,
     BatchAnswer,
     BlockAnswer,
@@ -32,21 +43,9 @@ from p2pledger.primitives.answers import (
     TransactionsAnswer,
     ViewAnswer,
 )
-from p2pledger.primitives.capacity import Capacity
-from p2pledger.primitives.codec import Fields, Value
-from p2pledger.primitives.credit_statements import MOST_CHECKS, ChecksAnswer, Limits
-from p2pledger.primitives.evidence_statements import EvidenceList
-from p2pledger.primitives.fail_statements import FailRules, Penalties
-from p2pledger.primitives.field_types import Account, AssetName, Digest, Reference
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.governance_statements import Proposals, ProposalStatement, Rulebook
-from p2pledger.primitives.history import IndexAnswer
-from p2pledger.primitives.key_statements import DraftLine, DraftList, Recovery
-from p2pledger.primitives.messages import Answer, Query
-from p2pledger.primitives.netting_statements import CycleLegs, CycleNets, Losses, NettingMarket
-from p2pledger.primitives.repo_statements import Repos
-from p2pledger.primitives.shown import html_of
-from p2pledger.primitives.statements import (
+from p2pledger.primitives.responses.repos import Repos
+from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
+from p2pledger.primitives.responses.views import (
     Actions,
     Beneficiaries,
     Breaks,
@@ -72,7 +71,8 @@ from p2pledger.primitives.statements import (
     VenueReport,
     unpack,
 )
-from p2pledger.primitives.storage_answers import ChunkAnswer, StorageAnswer, TurnsAnswer
+from p2pledger.primitives.schema.field_types import Account, AssetName, Digest, Reference
+from p2pledger.primitives.text.display import html_of
 
 __all__ = ["Questions", "Viewed"]
 

@@ -10,8 +10,8 @@ from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:  # The command line loads a client only when it needs one.
     from p2pledger.api.questions import Questions
-    from p2pledger.primitives.field_texts import Names
-    from p2pledger.primitives.statements import InstructionLine
+    from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.responses.views import InstructionLine
 
 __all__ = ["INSTRUCTION", "instruction_meant", "instruction_named"]
 
@@ -72,7 +72,7 @@ async def instruction_named(
 
 async def _nearest(client: Questions, text: str, party: bytes, by: bytes) -> str:
     """Which reference was meant, as a question; empty where none is near."""
-    from p2pledger.primitives.field_words import meant
+    from p2pledger.primitives.notation.descriptions import meant
 
     known, after = set[str](), b""
     for _ in range(_MOST_PAGES):
@@ -90,8 +90,8 @@ def _is_open(line: InstructionLine) -> bool:
 async def instruction_meant(client: Questions, names: Names, operation: str, fields: Mapping[str, Any]) -> bytes:
     """The instruction that an operation names, among those of the account that acts. By one reference he calls his own
     instruction; but he affirms that of another."""
-    from p2pledger.primitives.field_texts import field_value
-    from p2pledger.primitives.fields import Account
+    from p2pledger.primitives.notation.values import field_value
+    from p2pledger.primitives.schema.fields import Account
 
     who = next((fields[field] for field in ("by", "account", "party") if field in fields), "")
     acting = field_value(Account("account"), who, names) if who else b""

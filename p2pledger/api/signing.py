@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from p2pledger.api.client import Client
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_texts import Names
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import SUSPENDED
 
 __all__ = ["keys_for"]

@@ -16,9 +16,8 @@ from p2pledger.api.outcomes import News, Outcome, outcomes_of
 from p2pledger.api.past import from_index, outcomes_in
 from p2pledger.api.questions import Questions
 from p2pledger.network.transport import Session
-from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import (
     MAX_MESSAGE_BYTES,
     Follow,
     Message,
@@ -27,6 +26,7 @@ from p2pledger.primitives.messages import (
     Submit,
     Submitted,
 )
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = [
     "MAX_SUBMITTED",

@@ -15,9 +15,9 @@ from difflib import get_close_matches
 from typing import Any, Final
 from zoneinfo import ZoneInfo, available_timezones
 
-from p2pledger.primitives.dates import NO_OFFSET, day_text, offset_text, time_text
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.calendars import MOST_OFFSET_CHANGES, OffsetChange
+from p2pledger.primitives.text.dates import NO_OFFSET, day_text, offset_text, time_text
 
 __all__ = ["ZONED", "ZoneOffsets", "offsets_of", "with_offsets"]
 

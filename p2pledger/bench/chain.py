@@ -12,16 +12,16 @@ from p2pledger import core
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.transition import Outcome, execute_block
-from p2pledger.primitives.blocks import Header, sign_batch
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.blocks import Header, sign_batch
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.genesis import Genesis, Member, Register
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.rules import NEWEST_RULES
-from p2pledger.primitives.transactions import Operation, Transaction
-from p2pledger.primitives.validators import Validator
 
 __all__ = ["START_MS", "Chain"]
 

@@ -16,11 +16,11 @@ from p2pledger.bench.chain import START_MS, Chain
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.ledger.tables import Account, Holding, Lock, Table, holding_key, lock_key
-from p2pledger.primitives.dates import DAY_MS
+from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.names import AssetKind, account_named, asset_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import Define, Issue, Transfer
+from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["Phase", "measure", "phase_of"]
 

@@ -15,14 +15,14 @@ from typing import Final
 from p2pledger.bench.chain import START_MS, Chain
 from p2pledger.bench.coupon import Phase, phase_of
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.dealings.netting import cycles
-from p2pledger.primitives.dates import DAY_MS
+from p2pledger.ledger.market.features.netting import cycles
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation
 from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.names import AssetKind, account_named, asset_id, isin_is_valid
-from p2pledger.primitives.transactions import Define, Issue, Operation
+from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["measure"]
 

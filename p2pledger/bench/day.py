@@ -20,9 +20,9 @@ from typing import Final
 from p2pledger.bench.chain import START_MS, Chain
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.limits import LimitRow, limit_prefix
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, Settlement
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement
 from p2pledger.load.tape import Bar, bars_of, expand
-from p2pledger.primitives.dates import DAY_MS
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
@@ -30,7 +30,7 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, O
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text
-from p2pledger.primitives.transactions import Define, Issue, Operation
+from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.reports.liquidity import Credit, Ended, Figures, Position, Trade, figures_of, funding_for, nets_of
 
 __all__ = ["Cost", "Day", "measure"]

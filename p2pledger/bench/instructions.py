@@ -19,6 +19,7 @@ from p2pledger.bench.workloads import BROKERS
 from p2pledger.cluster.local import Cluster
 from p2pledger.load.orders import Order
 from p2pledger.load.trades import Trade, World
+from p2pledger.primitives.chain.transactions import Operation, Transaction
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.instructions import (
     AddLegs,
@@ -31,7 +32,6 @@ from p2pledger.primitives.market.instructions import (
     terms_digest,
 )
 from p2pledger.primitives.names import account_named, asset_id
-from p2pledger.primitives.transactions import Operation, Transaction
 
 __all__ = ["LEGS", "ThousandLegs"]
 

@@ -22,20 +22,20 @@ from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome, execute_block
-from p2pledger.primitives.blocks import Header, sign_batch
+from p2pledger.primitives.chain.blocks import Header, sign_batch
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.dates import DAY_MS
-from p2pledger.primitives.genesis import Genesis, Member, Register
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, account_named, asset_id
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import Define, Issue, Operation, Transaction, Transfer
-from p2pledger.primitives.validators import Validator
+from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["Market", "Mix"]
 

@@ -19,8 +19,8 @@ from p2pledger.bench.venue import VENUE
 from p2pledger.cluster.local import Cluster
 from p2pledger.load.alarm import alarm
 from p2pledger.load.trades import World
-from p2pledger.primitives.credit_statements import MOST_CHECKS
 from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.responses.credit import MOST_CHECKS
 
 __all__ = ["Checker"]
 

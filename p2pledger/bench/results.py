@@ -22,7 +22,7 @@ from typing import Any, Final, Self
 
 from p2pledger.bench.machine import Machine
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.saved_text import json_of
+from p2pledger.primitives.text.saved_text import json_of
 
 __all__ = ["SCHEMA", "Results"]
 

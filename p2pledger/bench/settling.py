@@ -50,11 +50,11 @@ from p2pledger.load.session import ClientSession
 from p2pledger.load.trades import TradeSource
 from p2pledger.network.topology import Topology
 from p2pledger.network.tracing import Timelines
-from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import ENGINES
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.genesis import ENGINES
 from p2pledger.primitives.names import suggestion
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.server.tracing import TRACE_FILE, clock_us, read_trace
 
 __all__ = ["Plan", "Run", "Usage", "failed_slots", "lag_allowed_ms", "nullified_between", "run_plan"]

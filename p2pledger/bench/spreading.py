@@ -33,9 +33,9 @@ from p2pledger.network.certificates import NodeCertificate
 from p2pledger.network.effects import VALIDATOR, Event, Received, SessionClosed, SessionOpened
 from p2pledger.network.relay import HEARTBEAT_MS, Relay
 from p2pledger.network.transport import LocalEnd, Sessions
+from p2pledger.primitives.chain.messages import MAX_PAYLOAD_BYTES, Message, decode_message
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import MAX_PAYLOAD_BYTES, Message, decode_message
 
 __all__ = ["SpreadPlan", "SpreadRun", "run_spread"]
 

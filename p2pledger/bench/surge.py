@@ -22,11 +22,11 @@ from p2pledger.load.generator import Load, Session, percentile
 from p2pledger.load.orders import OrderDesk
 from p2pledger.load.readings import open_world
 from p2pledger.load.session import ClientSession
-from p2pledger.primitives.changes import SetParameter
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["Phase", "Surge", "measure"]
 

@@ -11,11 +11,11 @@ from p2pledger.cluster.consortium import MemberPlan
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.opening import carry_out, keeper_of
 from p2pledger.load.trades import Trade, World
+from p2pledger.primitives.chain.transactions import Operation, Transaction
 from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.names import account_named, asset_id
-from p2pledger.primitives.transactions import Operation, Transaction
 
 __all__ = ["CALENDAR", "VENUE", "VENUE_ACCOUNT", "WITHIN_S", "VenueDesk"]
 

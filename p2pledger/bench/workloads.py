@@ -29,8 +29,8 @@ from p2pledger.load.tape import tape_source
 from p2pledger.load.trades import Instrument, Trade, TradeSource, World, generated_world
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, isin_is_valid
-from p2pledger.primitives.saved_tables import Line, Table
-from p2pledger.primitives.saved_text import text_of
+from p2pledger.primitives.text.saved_tables import Line, Table
+from p2pledger.primitives.text.saved_text import text_of
 
 __all__ = ["BROKERS", "CREDIT", "NETTING", "THOUSAND_LEG", "WORKLOADS", "workload"]
 

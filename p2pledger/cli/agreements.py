@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from p2pledger.contracts.running import Event
     from p2pledger.contracts.schedules import BusinessDays
     from p2pledger.contracts.terms import Terms
-    from p2pledger.primitives.forms_text import Names
-    from p2pledger.primitives.statements import ContractLine, Contracts
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.views import ContractLine, Contracts
 
 __all__ = ["agree", "listed", "portfolio", "service", "status"]
 
@@ -223,7 +223,7 @@ def portfolio(
     from p2pledger.contracts.observed import Observed
     from p2pledger.contracts.sheets import amount_text
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.statements import Contracts
+    from p2pledger.primitives.responses.views import Contracts
 
     assumed = Observed().assuming(values_of(assume))
     calendars: dict[str, BusinessDays] = {}
@@ -261,8 +261,8 @@ def portfolio(
 def _listed(lines: Sequence[ContractLine], names: Names) -> str:
     from p2pledger.contracts.terms import Terms
     from p2pledger.contracts.words import CHOICES
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     def pledged(line: ContractLine) -> str:
         return "; ".join(

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from p2pledger.cli.walk import closing_of, genesis_step, walk
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.storage.store import Store, verify_directory
 
 __all__ = ["Audit", "audit_store"]

@@ -171,7 +171,7 @@ def acknowledge(
     from time import time
 
     from p2pledger.data.exceptions import Acknowledgement
-    from p2pledger.primitives.dates import time_text
+    from p2pledger.primitives.text.dates import time_text
 
     if bool(identifiers) == bool(rule):
         hint = "'p2pledger audit exceptions' lists them"

@@ -17,7 +17,7 @@ from p2pledger.cli.output import command, counted, emit
 
 if TYPE_CHECKING:
     from p2pledger.ledger.finality import Finality, FinalityProof
-    from p2pledger.primitives.genesis import Genesis
+    from p2pledger.primitives.chain.genesis import Genesis
     from p2pledger.storage.store import Store
 
 __all__ = ["certificate", "check_file", "checked", "export_finality", "read_proof"]
@@ -79,10 +79,10 @@ def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProo
     """
     from p2pledger.cli.walk import closing_of, walk
     from p2pledger.ledger.finality import FinalityProof, turn_of
-    from p2pledger.primitives.blocks import Header
+    from p2pledger.primitives.chain.blocks import Header
+    from p2pledger.primitives.chain.votes import Certificate
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.storage_answers import Pruned
-    from p2pledger.primitives.votes import Certificate
+    from p2pledger.primitives.responses.storage import Pruned
     from p2pledger.server.anchor import headers_to_certificate, stored_turns
 
     if genesis.engine != "simplex":
@@ -137,7 +137,7 @@ def read_proof(path: Path) -> bytes:
 def checked(path: Path, check: Callable[[bytes], Found], schema: str, as_json: bool) -> Found:
     """What a file proves. If that is nothing, the reason is told, as ``schema`` with --json, and the exit code is 1."""
     from p2pledger.primitives.errors import PeerFault
-    from p2pledger.primitives.saved_text import spoilt
+    from p2pledger.primitives.text.saved_text import spoilt
 
     data = read_proof(path)
     try:

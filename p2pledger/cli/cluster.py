@@ -13,7 +13,7 @@ from p2pledger.cli.output import command, emit, say, table
 
 if TYPE_CHECKING:
     from p2pledger.cluster.directory import ClusterState, NodeState
-    from p2pledger.primitives.genesis import Genesis
+    from p2pledger.primitives.chain.genesis import Genesis
 
 app = typer.Typer(help="Run a consortium on this machine.", no_args_is_help=True)
 

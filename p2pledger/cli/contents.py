@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from p2pledger.api.client import BlockAnswer, Client
-    from p2pledger.primitives.genesis import Genesis
+    from p2pledger.primitives.chain.genesis import Genesis
+    from p2pledger.primitives.chain.transactions import SignedTransaction
     from p2pledger.primitives.market.offers import PlaceOffer
-    from p2pledger.primitives.statements import SettledLine
-    from p2pledger.primitives.transactions import SignedTransaction
+    from p2pledger.primitives.responses.views import SettledLine
 
 __all__ = ["Ended", "kept_block", "taken_in", "transactions_of"]
 
@@ -35,9 +35,9 @@ async def kept_block(client: Client, height: int) -> BlockAnswer | None:
 async def transactions_of(client: Client, genesis: Genesis, answer: BlockAnswer) -> list[Ended]:
     """The transactions of a block, in their order; in a closed network those that one may read."""
     from p2pledger import core
-    from p2pledger.primitives.blocks import Block
-    from p2pledger.primitives.parameters import limits_of
-    from p2pledger.primitives.transactions import SignedTransaction
+    from p2pledger.primitives.chain.blocks import Block
+    from p2pledger.primitives.chain.parameters import limits_of
+    from p2pledger.primitives.chain.transactions import SignedTransaction
 
     found: list[Ended] = []
     block = Block.decode(answer.block)
@@ -67,7 +67,7 @@ async def taken_in(
     backwards.
     """
     from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
-    from p2pledger.primitives.statements import SettledLine
+    from p2pledger.primitives.responses.views import SettledLine
 
     takings = [
         one for signed, code in ended if not code for one in signed.transaction.operations if type(one) is TakeOffer

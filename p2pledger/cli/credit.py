@@ -14,8 +14,8 @@ from p2pledger.cli.views import AtOption, LookOption, WhoArgument, emit_statemen
 
 if TYPE_CHECKING:
     from p2pledger.api.questions import Questions, Viewed
-    from p2pledger.primitives.credit_statements import ChecksAnswer, LimitLine, Limits
-    from p2pledger.primitives.forms_text import Names
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.credit import ChecksAnswer, LimitLine, Limits
 
 __all__ = ["app"]
 
@@ -55,8 +55,8 @@ def show(
     """
     from dataclasses import replace
 
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Questions, names: Names) -> Viewed[Limits]:
         party = account_named_by(names, who) if who else b""
@@ -109,9 +109,9 @@ def check(
     Example: p2pledger credit check broker-2 CNY@ICBC 10125.50 --venue VENUE-A
     """
     from p2pledger.cluster.remote import require_asset
-    from p2pledger.primitives.amounts import amount_text, units_of
-    from p2pledger.primitives.credit_statements import CheckVerdict
     from p2pledger.primitives.names import asset_id, asset_text
+    from p2pledger.primitives.responses.credit import CheckVerdict
+    from p2pledger.primitives.text.amounts import amount_text, units_of
 
     named = asset_id(asset)
 

@@ -177,7 +177,7 @@ def sql(
               p2pledger sql "select asset, sum(amount) from movements group by asset" --format csv
     """
     from p2pledger.data.sql import Limits, Session
-    from p2pledger.primitives.saved_text import text_of
+    from p2pledger.primitives.text.saved_text import text_of
 
     if query is None:
         from p2pledger.data.tables import TABLES

@@ -19,16 +19,16 @@ from p2pledger.cli.walk import Step, closing_of, walk
 from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import party_named
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, Settlement
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement
 from p2pledger.ledger.tables import Holding, Table
 from p2pledger.node.epochs import Epochs
-from p2pledger.primitives.amounts import amount_text
+from p2pledger.primitives.chain.evidence import Culprit, check_evidence, confirmed_heights, sealed_header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.evidence import Culprit, check_evidence, confirmed_heights, sealed_header
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.votes import Certificate, Vote
+from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.storage.store import Store
 
 __all__ = ["Branch", "Divergence", "DoubleSigner", "HoldingLine", "TradeLine", "compare_stores"]

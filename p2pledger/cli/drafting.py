@@ -13,8 +13,8 @@ from p2pledger.cli.output import emit, say
 if TYPE_CHECKING:
     from p2pledger.api.client import Client
     from p2pledger.api.drafts import Draft
-    from p2pledger.primitives.forms import Operation
-    from p2pledger.primitives.forms_text import Names
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["DraftOption", "operations_plain", "print_term_sheets", "tell_draft", "write_draft"]
 
@@ -58,8 +58,8 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
 
 def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict[str, Any]]:
     """Operations for JSON."""
-    from p2pledger.primitives.forms import operation_name
-    from p2pledger.primitives.forms_text import operation_plain
+    from p2pledger.primitives.notation.operations import operation_plain
+    from p2pledger.primitives.schema.forms import operation_name
 
     return [{"operation": operation_name(type(one)), "fields": operation_plain(one, names)} for one in operations]
 

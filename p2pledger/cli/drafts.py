@@ -16,7 +16,7 @@ from p2pledger.cli.sending import TimeoutOption, ended
 if TYPE_CHECKING:
     from p2pledger.api.drafts import Draft
     from p2pledger.cli.sending import Ending
-    from p2pledger.primitives.forms_text import Names
+    from p2pledger.primitives.notation.operations import Names
 
 __all__ = ["app"]
 
@@ -178,7 +178,7 @@ def _names_of_members(directory: Path) -> Names:
     """Those that the genesis gives, where it lies here."""
     from p2pledger.cluster.consortium import load_genesis
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.forms_text import Names
+    from p2pledger.primitives.notation.operations import Names
 
     try:
         return Names({member.name: member.account for member in load_genesis(directory).members})

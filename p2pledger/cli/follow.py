@@ -12,7 +12,7 @@ from p2pledger.cli.views import ReaderOption, WhoArgument
 
 if TYPE_CHECKING:
     from p2pledger.api.events import Event
-    from p2pledger.primitives.history import IndexStatus
+    from p2pledger.primitives.responses.history import IndexStatus
 
 __all__ = ["follow", "index"]
 

@@ -14,7 +14,7 @@ from p2pledger.cli.views import AtOption, emit_statement, plain_of, read_view
 if TYPE_CHECKING:
     from p2pledger.api.questions import Questions, Viewed
     from p2pledger.cli.divergence import Divergence
-    from p2pledger.primitives.evidence_statements import EvidenceList
+    from p2pledger.primitives.responses.evidence import EvidenceList
 
 __all__ = ["app"]
 

@@ -129,7 +129,7 @@ def write_new(path: Path, data: bytes) -> None:
 def _show(founding: Founding, file: Path, as_json: bool) -> None:
     from dataclasses import asdict
 
-    from p2pledger.primitives.parameters import Parameters
+    from p2pledger.primitives.chain.parameters import Parameters
 
     genesis, parameters = founding.genesis, asdict(founding.parameters)
     quorum, weight = genesis.validator_set.quorum, genesis.validator_set.total_weight

@@ -21,7 +21,7 @@ from p2pledger.cli.views import (
 )
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.statements import ActionLine, IncomeLine
+    from p2pledger.primitives.responses.views import ActionLine, IncomeLine
 
 __all__ = ["actions", "income"]
 
@@ -39,8 +39,8 @@ def actions(
     \b
     Example: p2pledger actions CND100000017@CSDC
     """
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_id, asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     named = asset_id(asset)
     answer, _ = read_view(directory, node, lambda client, names: client.actions(named), at=at, asset=named)
@@ -88,8 +88,8 @@ def income(
     \b
     Example: p2pledger income broker-2
     """
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     answer, names = read_view(
         directory, node, lambda client, names: client.income(account_named_by(names, who)), reader, at=at

@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from p2pledger.api.client import BlockAnswer, Client, HoldingsAnswer
     from p2pledger.cli.contents import Ended
     from p2pledger.cluster.consortium import Consortium
-    from p2pledger.primitives.blocks import Block
-    from p2pledger.primitives.forms import Operation
-    from p2pledger.primitives.forms_text import Names
-    from p2pledger.primitives.statements import SettledLine
+    from p2pledger.primitives.chain.blocks import Block
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.views import SettledLine
+    from p2pledger.primitives.schema.forms import Operation
 
 block_app = typer.Typer(help="Look at blocks.", no_args_is_help=True)
 
@@ -47,8 +47,8 @@ def holdings(
     import trio
 
     from p2pledger.cluster.remote import Remote, decimals_of
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     remote = Remote(directory)
     account = remote.consortium.account(member)
@@ -111,10 +111,10 @@ def show(
     from p2pledger.cli.names import known_names
     from p2pledger.cluster.remote import Remote, table_rows
     from p2pledger.ledger.tables import Table, ValidatorsRow
-    from p2pledger.primitives.amounts import amount_text
-    from p2pledger.primitives.blocks import Block
+    from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.reasons import Reason
+    from p2pledger.primitives.text.amounts import amount_text
 
     remote = Remote(directory)
     consortium = remote.consortium
@@ -209,9 +209,7 @@ async def _settled(client: Client, height: int) -> list[SettledLine]:
 
 def _row_of(operation: Operation, consortium: Consortium, names: Names) -> dict[str, str]:
     """One operation in the words of a trade table."""
-    from p2pledger.primitives.amounts import amount_text
-    from p2pledger.primitives.names import asset_text
-    from p2pledger.primitives.transactions import (
+    from p2pledger.primitives.chain.transactions import (
         Define,
         Issue,
         Lock,
@@ -227,6 +225,8 @@ def _row_of(operation: Operation, consortium: Consortium, names: Names) -> dict[
         Transfer,
         Unstake,
     )
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     decimals = names.decimals
 
@@ -283,7 +283,7 @@ def _other_row(
     operation: Operation, row: Callable[..., dict[str, str]], name: Callable[[bytes], str]
 ) -> dict[str, str]:
     """An operation of the market by its form: its first two accounts, its first asset, and the amount beside it."""
-    from p2pledger.primitives.forms import Account, Amount, AssetName, operation_name
+    from p2pledger.primitives.schema.forms import Account, Amount, AssetName, operation_name
 
     def first(kind: type[Any], count: int) -> list[Any]:
         values = [getattr(operation, item.name) for item in operation.form if isinstance(item, kind)]

@@ -26,8 +26,8 @@ from p2pledger.cli.views import (
 
 if TYPE_CHECKING:
     from p2pledger.api.questions import Questions, Viewed
-    from p2pledger.primitives.forms_text import Names
-    from p2pledger.primitives.statements import (
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.views import (
         Forecast,
         InstructionLine,
         InstructionReasons,
@@ -91,8 +91,8 @@ def instruction_show(
     \b
     Example: p2pledger instruction show T-1 --by broker-1
     """
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Questions, names: Names) -> Viewed[InstructionReasons]:
         maker = account_named_by(names, by) if by else b""
@@ -241,7 +241,7 @@ def instruction_codes(as_json: JsonOption = False) -> None:
     \b
     Example: p2pledger instruction codes
     """
-    from p2pledger.ledger.market.reading.reasons import MEANINGS
+    from p2pledger.ledger.market.features.settlement.reasons import MEANINGS
 
     if as_json:
         emit("p2pledger.instruction.codes/1", {"codes": dict(MEANINGS)})

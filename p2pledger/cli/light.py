@@ -18,8 +18,8 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 if TYPE_CHECKING:
     from p2pledger.api.client import Client
     from p2pledger.light.client import LightClient
-    from p2pledger.primitives.blocks import Header
-    from p2pledger.primitives.genesis import Genesis
+    from p2pledger.primitives.chain.blocks import Header
+    from p2pledger.primitives.chain.genesis import Genesis
 
 __all__ = ["app"]
 
@@ -53,7 +53,7 @@ def header(
     \b
     Example: p2pledger light header --genesis genesis.bin --node 127.0.0.1:7400 --key broker-1.json
     """
-    from p2pledger.primitives.dates import time_text
+    from p2pledger.primitives.text.dates import time_text
 
     async def ask(light: LightClient, client: Client) -> Header:
         return await light.sync(client) if height is None else (await light.header(client, height)).header
@@ -88,8 +88,8 @@ def holding(
     \b
     Example: p2pledger light holding broker-1 CNE100000007@CSDC
     """
-    from p2pledger.primitives.dates import time_text
     from p2pledger.primitives.names import account_named, asset_id
+    from p2pledger.primitives.text.dates import time_text
 
     # The node is not asked for the account of a name: it could answer with a richer one.
     account, named = bytes.fromhex(who) if re.fullmatch("[0-9a-fA-F]{64}", who) else account_named(who), asset_id(asset)

@@ -1,6 +1,6 @@
 """p2pledger market: every operation of the ledger as a command, made from its form.
 
-Nothing is written twice: the fields of an operation are its options, written as ``primitives/forms_text.py`` reads
+Nothing is written twice: the fields of an operation are its options, written as ``notation/operations.py`` reads
 them, and its help is its docstring. Who has to sign is asked of a node, which asks the operation's rule; the keys are
 those of the cluster's directory. So a new operation is a command as soon as it has a form.
 
@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from p2pledger.api.drafts import Draft
     from p2pledger.cli.sending import Ending
     from p2pledger.cluster.remote import Remote
-    from p2pledger.primitives.forms import Operation
-    from p2pledger.primitives.forms_text import Names
     from p2pledger.primitives.keys import Keypair
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["app", "known_names", "object_of", "send_operation"]
 
@@ -55,12 +55,12 @@ class MarketCommands(TyperGroup):
     """A command for each operation."""
 
     def list_commands(self, ctx: Any) -> list[str]:
-        from p2pledger.primitives.forms_text import NAMES
+        from p2pledger.primitives.notation.operations import NAMES
 
         return [name.replace("_", "-") for name in NAMES]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        from p2pledger.primitives.forms_text import NAMES
+        from p2pledger.primitives.notation.operations import NAMES
 
         kind = NAMES.get(cmd_name.replace("-", "_"))
         return None if kind is None else _command_of(cmd_name, kind)
@@ -97,7 +97,7 @@ def _command_of(name: str, kind: type[Operation]) -> Any:
     A calendar may name its zone instead of its offsets from UTC, which are looked up here.
     """
     from p2pledger.api.zones import ZONED
-    from p2pledger.primitives.forms_text import expected, may_be_left_out
+    from p2pledger.primitives.notation.operations import expected, may_be_left_out
 
     @command
     def run(**given: Any) -> None:
@@ -166,7 +166,7 @@ def send_operation(
 
     from p2pledger.api.zones import with_offsets
     from p2pledger.cluster.remote import Remote
-    from p2pledger.primitives.forms_text import operation_of
+    from p2pledger.primitives.notation.operations import operation_of
 
     texts, zone = with_offsets(name, texts, time.time_ns() // 1_000_000)
     if zone:
@@ -225,8 +225,8 @@ async def _break_after(client: Client, operation: Operation, ending: Ending) -> 
 
 def object_of(operation: Operation) -> str:
     """The identifier of what an operation makes, in hexadecimal; empty where it makes nothing that has one."""
+    from p2pledger.primitives.chain.transactions import Open
     from p2pledger.primitives.names import account_opened
-    from p2pledger.primitives.transactions import Open
 
     if isinstance(operation, Open):
         return account_opened(operation.opener, operation.salt, operation.policy.values()).hex()

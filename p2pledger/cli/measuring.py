@@ -44,7 +44,7 @@ def read_network(path: Path) -> str:
     """The text of a network.toml. InvalidInput if it cannot be read, or is none."""
     from p2pledger.network.topology import Topology
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.saved_text import text_of
+    from p2pledger.primitives.text.saved_text import text_of
 
     try:
         data = path.read_bytes()

@@ -18,9 +18,9 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, say
 from p2pledger.cli.reporting import CsvOption, one_format, plain, print_lines
 from p2pledger.cli.views import AtOption, WhoArgument, asked_at
-from p2pledger.primitives.dates import day_text
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.shown import visible
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
     from p2pledger.api.client import Client
@@ -385,7 +385,7 @@ def holdings(
     Example: p2pledger message out holdings broker-1 --at 2026-03-02
     """
     from p2pledger.iso20022.outgoing import Recipient, statement_of_holdings
-    from p2pledger.primitives.blocks import Block
+    from p2pledger.primitives.chain.blocks import Block
 
     async def make(client: Client, answers: Answers, account: bytes) -> bytes:
         held = await answers.client.positions(account)

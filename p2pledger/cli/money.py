@@ -31,8 +31,8 @@ def money_supply(
     \b
     Example: p2pledger money supply
     """
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     answer, _ = read_view(directory, node, lambda client, names: client.money_supply(), at=at)
     if as_json:

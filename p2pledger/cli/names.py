@@ -10,7 +10,7 @@ from p2pledger.cli.output import say
 if TYPE_CHECKING:
     from p2pledger.api.client import Client
     from p2pledger.cluster.remote import Remote
-    from p2pledger.primitives.forms_text import Names
+    from p2pledger.primitives.notation.operations import Names
 
 __all__ = ["account_named_by", "known_names", "members_of"]
 
@@ -25,7 +25,7 @@ async def known_names(
 ) -> Names:
     """What people call accounts, members and parties that were registered later, and the decimals of assets."""
     from p2pledger.api.ledger import all_decimals, named_accounts
-    from p2pledger.primitives.forms_text import Names, assets_named
+    from p2pledger.primitives.notation.operations import Names, assets_named
 
     members = members_of(remote)
     accounts = {**members, **await named_accounts(client), **members}  # members come first, and keep their names
@@ -38,8 +38,8 @@ async def known_names(
 
 def account_named_by(names: Names, who: str) -> bytes:
     """The account of a party's name, or of hexadecimal digits."""
-    from p2pledger.primitives.forms import Account
-    from p2pledger.primitives.forms_text import value_of
+    from p2pledger.primitives.notation.operations import value_of
+    from p2pledger.primitives.schema.forms import Account
 
     account: bytes = value_of(Account("account"), who, names)
     return account

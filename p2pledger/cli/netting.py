@@ -15,8 +15,8 @@ from p2pledger.cli.views import AtOption, LookOption, WhoArgument, emit_statemen
 
 if TYPE_CHECKING:
     from p2pledger.api.questions import Questions, Viewed
-    from p2pledger.primitives.forms_text import Names
-    from p2pledger.primitives.netting_statements import CycleLegs, CycleNets
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.netting import CycleLegs, CycleNets
 
 __all__ = ["app"]
 
@@ -43,8 +43,8 @@ def show(
     \b
     Example: p2pledger netting show XNET
     """
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     answer, names = read_view(directory, node, lambda client, names: client.netting(market), reader, at=at)
     if as_json:
@@ -107,8 +107,8 @@ def nets(
     \b
     Example: p2pledger netting nets XNET --party broker-1
     """
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Questions, names: Names) -> Viewed[CycleNets]:
         who = account_named_by(names, party) if party else b""
@@ -150,8 +150,8 @@ def legs(
     \b
     Example: p2pledger netting legs XNET --cycle 1 --removed
     """
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Questions, names: Names) -> Viewed[CycleLegs]:
         return await _whole(
@@ -193,7 +193,7 @@ def losses(
     \b
     Example: p2pledger netting losses XNET broker-3
     """
-    from p2pledger.primitives.amounts import amount_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     answer, names = read_view(
         directory, node, lambda client, names: client.losses(market, account_named_by(names, who)), reader, at=at

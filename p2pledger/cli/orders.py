@@ -14,8 +14,8 @@ from p2pledger.cli.views import AtOption, LookOption, plain_of, read_view, state
 
 if TYPE_CHECKING:
     from p2pledger.api.questions import Questions, Viewed
-    from p2pledger.primitives.forms_text import Names
-    from p2pledger.primitives.statements import OrderLine, OrderRecord, OrderRecords
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.views import OrderLine, OrderRecord, OrderRecords
 
 __all__ = ["order_table", "orders_app"]
 
@@ -56,7 +56,7 @@ def orders_list(
     \b
     Example: p2pledger orders list
     """
-    from p2pledger.primitives.statements import OrderRecords
+    from p2pledger.primitives.responses.views import OrderRecords
 
     async def ask(client: Questions, names: Names) -> Viewed[OrderRecords]:
         answer = await client.order_records()
@@ -78,8 +78,8 @@ def orders_list(
 
 def order_table(names: Names, records: Sequence[OrderRecord]) -> str:
     """Orders by age: over whom and what each is, and what has become of it."""
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     orders = {each.line.id: each.line for each in records}
 

@@ -18,7 +18,7 @@ from unicodedata import combining, east_asian_width
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.statements import ShortLine
+    from p2pledger.primitives.responses.views import ShortLine
 
 __all__ = [
     "ExitCode",
@@ -114,8 +114,8 @@ def say(sentence: str = "") -> None:
 
 def missing_text(line: ShortLine) -> str:
     """Such as ``lacks 2,000,000.00 CNY@ICBC``."""
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     return f"lacks {amount_text(line.needed - line.free, line.decimals)} {asset_text(line.asset)}"
 

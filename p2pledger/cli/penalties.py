@@ -14,8 +14,8 @@ from p2pledger.cli.views import AtOption, LookOption, WhoArgument, day_text, emi
 
 if TYPE_CHECKING:
     from p2pledger.api.questions import Questions, Viewed
-    from p2pledger.primitives.fail_statements import FailRules, Penalties
-    from p2pledger.primitives.forms_text import Names
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.fails import FailRules, Penalties
 
 __all__ = ["app"]
 
@@ -37,8 +37,8 @@ def listed(
     \b
     Example: p2pledger penalties list broker-1
     """
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Questions, names: Names) -> Viewed[Penalties]:
         party = account_named_by(names, who)
@@ -95,9 +95,9 @@ def rules(
     \b
     Example: p2pledger penalties rules XETRA
     """
-    from p2pledger.primitives.fields import Text
-    from p2pledger.primitives.forms_text import value_of
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.notation.operations import value_of
+    from p2pledger.primitives.schema.fields import Text
 
     async def ask(client: Questions, names: Names) -> Viewed[FailRules]:
         return await client.fail_rules(value_of(Text("calendar", 1, 16), calendar, names))

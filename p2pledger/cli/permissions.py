@@ -13,7 +13,7 @@ from p2pledger.cli.views import AtOption, emit_statement, read_view
 
 if TYPE_CHECKING:
     from p2pledger.api.questions import Questions, Viewed
-    from p2pledger.primitives.forms_text import Names
+    from p2pledger.primitives.notation.operations import Names
 
 __all__ = ["permissions_app"]
 
@@ -42,9 +42,9 @@ def permissions_explain(
     \b
     Example: p2pledger permissions explain --who CSDC --what describe --asset CND100000017@CCDC
     """
-    from p2pledger.primitives.amounts import units_of
-    from p2pledger.primitives.forms_text import operation_kind
     from p2pledger.primitives.names import asset_id
+    from p2pledger.primitives.notation.operations import operation_kind
+    from p2pledger.primitives.text.amounts import units_of
 
     kind = operation_kind(what)
     named = asset_id(asset) if asset else b""

@@ -23,7 +23,7 @@ from p2pledger.cli.views import (
 )
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.answers import HoldersAnswer
+    from p2pledger.primitives.responses.queries import HoldersAnswer
 
 __all__ = ["holders", "investor", "look_through", "positions"]
 
@@ -42,8 +42,8 @@ def positions(
     \b
     Example: p2pledger positions broker-1
     """
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     answer, names = read_view(
         directory, node, lambda client, names: client.positions(account_named_by(names, who)), reader, at=at
@@ -91,8 +91,8 @@ def holders(
     import trio
 
     from p2pledger.cluster.remote import Remote, decimals_of
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_id
+    from p2pledger.primitives.text.amounts import amount_text
 
     named = asset_id(asset)
 
@@ -154,7 +154,7 @@ def investor(
     \b
     Example: p2pledger investor broker-1 --as CCDC
     """
-    from p2pledger.primitives.amounts import amount_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     answer, _ = read_view(
         directory,
@@ -195,8 +195,8 @@ def look_through(
     \b
     Example: p2pledger look-through ACCOUNT CNE100000007@CSDC --as CSDC
     """
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_id
+    from p2pledger.primitives.text.amounts import amount_text
 
     named = asset_id(asset)
     answer, _ = read_view(

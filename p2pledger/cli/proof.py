@@ -46,9 +46,9 @@ def holdings(
     from p2pledger.cluster.remote import Remote
     from p2pledger.ledger.finality import FinalityProof
     from p2pledger.ledger.holding_proof import check_holding
-    from p2pledger.primitives.forms import Account
-    from p2pledger.primitives.forms_text import value_of
     from p2pledger.primitives.names import asset_id
+    from p2pledger.primitives.notation.operations import value_of
+    from p2pledger.primitives.schema.forms import Account
 
     remote, named = Remote(directory), asset_id(asset)
     genesis = remote.consortium.genesis
@@ -87,8 +87,8 @@ def verify_proof(
     """
     from p2pledger.cli.verify import known_hash
     from p2pledger.ledger.holding_proof import check_holding
-    from p2pledger.primitives.amounts import units_of
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import units_of
 
     known = known_hash(genesis, directory)
     found = checked(path, lambda data: check_holding(data, known), "p2pledger.proof.verify/1", as_json)
@@ -122,7 +122,7 @@ def verify_proof(
 
 
 def tell_holding(found: ProvedHolding, asset: str) -> None:
-    from p2pledger.primitives.amounts import amount_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     free, encumbered = amount_text(found.free, found.decimals), amount_text(found.encumbered, found.decimals)
     print(f"  {free} free, {encumbered} encumbered after the block of height {found.height}")

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from p2pledger.api.proposals import change_text, option_names
 from p2pledger.cli.output import listing, table
 from p2pledger.cli.views import time_text
-from p2pledger.primitives.forms_text import Names
-from p2pledger.primitives.governance_statements import ProposalLine, ProposalStatement, ProposalStatus, VoterLine
 from p2pledger.primitives.market.governance import Option
-from p2pledger.primitives.shown import visible
+from p2pledger.primitives.notation.operations import Names
+from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatement, ProposalStatus, VoterLine
+from p2pledger.primitives.text.display import visible
 
 __all__ = ["options_text", "proposal_text", "standing_text"]
 

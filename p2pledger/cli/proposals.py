@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from p2pledger.api.proposals import ProposalFile
     from p2pledger.api.questions import Questions, Viewed
     from p2pledger.cli.sending import Ending
-    from p2pledger.primitives.forms_text import Names
-    from p2pledger.primitives.governance_statements import ProposalLine, Proposals, ProposalStatement
     from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose, WithdrawProposal
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement
 
 __all__ = ["app"]
 
@@ -290,9 +290,9 @@ def _written(file: Path | None, settings: Sequence[str], title: str) -> Proposal
 
 
 def _require_known_rules(options: Iterable[Option]) -> None:
-    from p2pledger.primitives.changes import ActivateRules, decode_change
+    from p2pledger.primitives.chain.activation import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.rules import NEWEST_RULES
+    from p2pledger.primitives.market.changes import ActivateRules, decode_change
 
     for change in [decode_change(data) for option in options for data in option.changes]:
         if isinstance(change, ActivateRules) and change.version > NEWEST_RULES:
@@ -314,9 +314,9 @@ def _send(
     from p2pledger.api.ledger import signed_by
     from p2pledger.cli.proposal_text import standing_text
     from p2pledger.cluster.remote import Remote
-    from p2pledger.primitives.forms import operation_name
     from p2pledger.primitives.market.governance import Decree, Propose
     from p2pledger.primitives.names import account_of_key
+    from p2pledger.primitives.schema.forms import operation_name
 
     remote = Remote(how.directory)
     members, nodes = remote.consortium.member_keys, remote.consortium.node_keys

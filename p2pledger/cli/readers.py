@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from p2pledger.cluster.remote import Remote
-    from p2pledger.primitives.forms import Operation
-    from p2pledger.primitives.statements import Readers
+    from p2pledger.primitives.responses.views import Readers
+    from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["app"]
 

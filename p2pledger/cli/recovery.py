@@ -20,8 +20,8 @@ from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.api.questions import Viewed
-    from p2pledger.primitives.forms_text import Names
-    from p2pledger.primitives.key_statements import KeyLine, Recovery
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.keys import KeyLine, Recovery
 
 __all__ = ["app"]
 

@@ -15,10 +15,10 @@ from p2pledger.cluster.directory import is_institution
 from p2pledger.cluster.institution import Institution
 from p2pledger.cluster.remote import Remote
 from p2pledger.network.topology import Topology
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators, quorum_of
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.shown import visible
-from p2pledger.primitives.validators import Validators, quorum_of
+from p2pledger.primitives.text.display import visible
 from p2pledger.server.config import GENESIS_FILE, NETWORK_FILE, manifest_text
 
 __all__ = ["region_check"]

@@ -15,8 +15,8 @@ from p2pledger.cli.views import AtOption, LookOption, WhoArgument, emit_statemen
 
 if TYPE_CHECKING:
     from p2pledger.api.questions import Questions, Viewed
-    from p2pledger.primitives.forms_text import Names
-    from p2pledger.primitives.repo_statements import AgreementLine, RepoLine, Repos
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.repos import AgreementLine, RepoLine, Repos
 
 __all__ = ["app"]
 
@@ -97,14 +97,14 @@ def show(
 
 
 def _amount(amount: int, decimals: int, asset: bytes) -> str:
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     return f"{amount_text(amount, decimals)} {asset_text(asset)}"
 
 
 def _facts(line: RepoLine, names: Names) -> dict[str, str]:
-    from p2pledger.primitives.dates import day_text
+    from p2pledger.primitives.text.dates import day_text
 
     return {
         "id": line.repo.hex(),

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2pledger.cli.output import say, table
-from p2pledger.primitives.dates import day_text, time_text
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.shown import plain_of
+from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.primitives.text.display import plain_of
 
 if TYPE_CHECKING:
     from p2pledger.ledger.market.reading.access import Reading

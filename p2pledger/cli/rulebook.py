@@ -12,7 +12,7 @@ from p2pledger.cli.output import command, counted, emit, say, table
 from p2pledger.cli.views import AtOption, read_view, state_of
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.governance_statements import Rulebook
+    from p2pledger.primitives.responses.governance import Rulebook
 
 __all__ = ["rulebook"]
 

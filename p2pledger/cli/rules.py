@@ -39,7 +39,7 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
 
     from p2pledger.cluster.remote import Remote
     from p2pledger.cluster.rules import rules_standing
-    from p2pledger.primitives.rules import NEWEST_RULES, RULES_VERSIONS
+    from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS
 
     remote = Remote(directory)
     standing = trio.run(rules_standing, remote, node)
@@ -91,8 +91,8 @@ def propose(
     from p2pledger.cluster.remote import Remote
     from p2pledger.cluster.rules import rules_standing
     from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
+    from p2pledger.primitives.chain.activation import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.rules import NEWEST_RULES
     from p2pledger.server.rules_file import RulesProposal
 
     remote = Remote(directory)
@@ -166,7 +166,7 @@ def submit(
     from p2pledger.cluster.approving import require_network
     from p2pledger.cluster.remote import Remote
     from p2pledger.cluster.rules import lay_out, require_quorum, rules_standing
-    from p2pledger.primitives.rules import FIRST_RULES
+    from p2pledger.primitives.chain.activation import FIRST_RULES
     from p2pledger.server.rules_file import RulesProposal
 
     remote = Remote(directory)

@@ -18,7 +18,7 @@ from p2pledger.primitives.errors import InvalidInput
 if TYPE_CHECKING:
     from p2pledger.data.source import Source
     from p2pledger.ledger.books import Books
-    from p2pledger.primitives.history import Moment
+    from p2pledger.primitives.responses.history import Moment
     from p2pledger.server.index.past import Past
 
 __all__ = [

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from p2pledger.api.client import Client, Outcome, SimulationAnswer
     from p2pledger.api.drafts import Draft
     from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.chain.transactions import Operation, Transaction
     from p2pledger.primitives.keys import Keypair
-    from p2pledger.primitives.statements import ShortLine
-    from p2pledger.primitives.transactions import Operation, Transaction
+    from p2pledger.primitives.responses.views import ShortLine
 
 __all__ = ["Ending", "MaxFeeOption", "SimulateOption", "TimeoutOption", "ended", "finish", "send"]
 
@@ -110,8 +110,8 @@ async def ended(
     import time
 
     from p2pledger.primitives.errors import P2PLedgerError
-    from p2pledger.primitives.forms import operation_name
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, rule_named
+    from p2pledger.primitives.schema.forms import operation_name
 
     begun = time.monotonic()
     found: Outcome | SimulationAnswer

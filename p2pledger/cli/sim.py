@@ -354,7 +354,7 @@ def engines(
     Examples: p2pledger sim engines --trades 200
               p2pledger sim engines --trades 2000 --seed 7 --json
     """
-    from p2pledger.primitives.genesis import ENGINES
+    from p2pledger.primitives.chain.genesis import ENGINES
     from p2pledger.sim.engines import EngineRun, recount, run_engine
 
     expected = recount(seed, trades)

@@ -18,8 +18,8 @@ from p2pledger.cli.usage import native_money
 if TYPE_CHECKING:
     from p2pledger.cluster.consortium import Consortium
     from p2pledger.cluster.remote import Remote
-    from p2pledger.primitives.blocks import Header
-    from p2pledger.primitives.transactions import Operation
+    from p2pledger.primitives.chain.blocks import Header
+    from p2pledger.primitives.chain.transactions import Operation
 
 __all__ = ["app", "delegate", "delegates_app", "undelegate"]
 
@@ -213,7 +213,7 @@ def delegates_show(
     from p2pledger.cluster.remote import Remote, TableReader, table_rows
     from p2pledger.ledger.elections.dpos import Schedule, last_epoch, shuffled
     from p2pledger.ledger.tables import Staked, Table
-    from p2pledger.primitives.blocks import Block
+    from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.errors import InvalidInput
 
     remote = Remote(directory)
@@ -301,7 +301,7 @@ def _stake(
     import os
 
     from p2pledger.cluster.remote import Remote
-    from p2pledger.primitives.transactions import Stake
+    from p2pledger.primitives.chain.transactions import Stake
 
     remote = Remote(directory)
     operation = Stake(remote.consortium.account(member), amount, os.urandom(16), _key(remote, key))
@@ -326,8 +326,8 @@ def _unstake(
     as_json: bool,
 ) -> None:
     from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.chain.transactions import Unstake
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.transactions import Unstake
 
     remote = Remote(directory)
     if not re.fullmatch(r"[0-9a-fA-F]{64}", stake):

@@ -16,11 +16,11 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, say, table
 from p2pledger.cli.reporting import CsvOption, one_format, print_csv
 from p2pledger.cli.views import LookOption, WhoArgument, time_text
-from p2pledger.primitives.shown import visible
+from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
     from p2pledger.api.account_statement import AccountStatement, Balance, Line
-    from p2pledger.primitives.forms_text import Names
+    from p2pledger.primitives.notation.operations import Names
 
 __all__ = ["statement"]
 
@@ -155,7 +155,7 @@ def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tup
 
 def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:
     """One object, written line by line."""
-    from p2pledger.primitives.dates import time_text
+    from p2pledger.primitives.text.dates import time_text
 
     def plain(item: Any, **more: object) -> str:
         values = {name: getattr(item, name) for name in item.__dataclass_fields__}

@@ -23,7 +23,7 @@ from p2pledger.cli.views import (
 )
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.statements import BreakLine
+    from p2pledger.primitives.responses.views import BreakLine
 
 __all__ = ["break_table", "breaks", "tasks"]
 
@@ -101,8 +101,8 @@ def breaks(
 
 def break_table(lines: Sequence[BreakLine]) -> str:
     """Each mirror that does not agree, with both totals and since when."""
-    from p2pledger.primitives.amounts import amount_text
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     def difference(line: BreakLine) -> str:
         sign = "+" if line.held > line.stated else "-"

@@ -15,9 +15,9 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, say
 from p2pledger.cli.reporting import CsvOption, FromOption, Source, ToOption, one_format, opened, print_csv, print_lines
 from p2pledger.cli.views import LookOption
-from p2pledger.primitives.dates import time_text
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.shown import visible
+from p2pledger.primitives.text.dates import time_text
+from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
     from p2pledger.reports.trail.proof import ProvedTrail

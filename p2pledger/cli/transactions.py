@@ -14,10 +14,10 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.sending import Ending, MaxFeeOption, SimulateOption, TimeoutOption, send
 from p2pledger.cli.usage import AmountCommand, native_money
-from p2pledger.primitives.amounts import units_of
+from p2pledger.primitives.text.amounts import units_of
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.transactions import Operation
+    from p2pledger.primitives.chain.transactions import Operation
 
 app = typer.Typer(help="Send transactions.", no_args_is_help=True)
 
@@ -43,8 +43,8 @@ def transfer(
     Example: p2pledger tx transfer broker-1 broker-2 CNE100000007@CSDC 100
     """
     from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.chain.transactions import Transfer
     from p2pledger.primitives.names import asset_id
-    from p2pledger.primitives.transactions import Transfer
 
     remote = Remote(directory)
     giver, receiver, named = remote.consortium.account(source), remote.consortium.account(target), asset_id(asset)
@@ -78,8 +78,8 @@ def trade(
     Example: p2pledger tx trade broker-1 broker-2 CNE100000007@CSDC 100 CNY@ICBC 1050.25
     """
     from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.chain.transactions import delivery_versus_payment
     from p2pledger.primitives.names import asset_id
-    from p2pledger.primitives.transactions import delivery_versus_payment
 
     remote = Remote(directory)
     giver, payer = remote.consortium.account(seller), remote.consortium.account(buyer)
@@ -118,8 +118,8 @@ def pay(
     Example: p2pledger tx pay broker-1 broker-2 500
     """
     from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.chain.transactions import Pay
     from p2pledger.primitives.names import account_of_key
-    from p2pledger.primitives.transactions import Pay
 
     remote = Remote(directory)
     nodes = remote.consortium.node_keys_by_genesis
@@ -151,8 +151,8 @@ def finality(
 
     from p2pledger.cluster.opening import keeper_of
     from p2pledger.cluster.remote import Remote, issuer_of
+    from p2pledger.primitives.chain.transactions import SetFinality
     from p2pledger.primitives.names import asset_id
-    from p2pledger.primitives.transactions import SetFinality
 
     remote = Remote(directory)
     named = asset_id(asset)

@@ -83,8 +83,8 @@ def narrowed(app: typer.Typer, arguments: Sequence[str]) -> typer.Typer:
 
 def native_money(text: str) -> int:
     """An amount of native money, which has no decimals, as people write it: 5000, 5,000 or 5 000."""
-    from p2pledger.primitives.amounts import units_of
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.text.amounts import units_of
 
     try:
         amount = units_of(text, 0, "native money")

@@ -18,7 +18,7 @@ from p2pledger.cli.sending import MaxFeeOption, SimulateOption, TimeoutOption, s
 if TYPE_CHECKING:
     from p2pledger.cluster.proposal import Proposal
     from p2pledger.cluster.remote import Remote
-    from p2pledger.primitives.validators import Validators
+    from p2pledger.primitives.chain.validators import Validators
 
 __all__ = ["app", "validator_sets"]
 

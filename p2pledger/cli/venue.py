@@ -14,8 +14,8 @@ from p2pledger.cli.views import AtOption, LookOption, emit_statement, read_view,
 
 if TYPE_CHECKING:
     from p2pledger.api.questions import Questions, Viewed
-    from p2pledger.primitives.forms_text import Names
-    from p2pledger.primitives.statements import ReasonLine, VenueReport
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.views import ReasonLine, VenueReport
 
 __all__ = ["venue_app"]
 

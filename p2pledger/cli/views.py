@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from p2pledger.api.client import Client
     from p2pledger.api.questions import Questions, Viewed
-    from p2pledger.primitives.forms_text import Names
+    from p2pledger.primitives.notation.operations import Names
 
 __all__ = [
     "AtOption",
@@ -89,7 +89,7 @@ async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator
 def time_of(asked: Questions) -> dict[str, str]:
     """For JSON, the time of the earlier state that is asked about; nothing for the newest one."""
     from p2pledger.api.index import Earlier
-    from p2pledger.primitives.dates import time_text
+    from p2pledger.primitives.text.dates import time_text
 
     return {"time": time_text(asked.of.time_ms)} if isinstance(asked, Earlier) else {}
 
@@ -119,8 +119,8 @@ def read_view(
 
 
 def reference_of(field: str, text: str) -> bytes:
-    from p2pledger.primitives.forms import Reference
-    from p2pledger.primitives.forms_text import Names, value_of
+    from p2pledger.primitives.notation.operations import Names, value_of
+    from p2pledger.primitives.schema.forms import Reference
 
     identifier: bytes = value_of(Reference(field), text, Names())
     return identifier
@@ -152,7 +152,7 @@ def day_text(day: int) -> str:
 
 def plain_of(item: Any) -> Any:
     """A statement as JSON wants it: fields by name, bytes in hexadecimal, assets by their names."""
-    from p2pledger.primitives import shown
+    from p2pledger.primitives.text import display as shown
 
     return shown.plain_of(item)
 
@@ -164,7 +164,7 @@ def emit_statement(what: str, answer: Viewed[Any], part: object = None, **more: 
 
 def state_of(answer: Viewed[Any]) -> dict[str, Any]:
     """Which state an answer is about, for JSON; of an earlier one also its time."""
-    from p2pledger.primitives.dates import time_text
+    from p2pledger.primitives.text.dates import time_text
 
     told = {"height": answer.height, "state_root": answer.state_root.hex()}
     return {**told, "time": time_text(answer.time_ms)} if answer.time_ms else told

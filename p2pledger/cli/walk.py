@@ -24,14 +24,14 @@ from p2pledger.node.engines import rule_of
 from p2pledger.node.epochs import Epochs
 from p2pledger.node.makers import Makers
 from p2pledger.node.standing import standing_of
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
+from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.hashing import SEAL_TAG
 from p2pledger.primitives.keys import verify
-from p2pledger.primitives.validators import Validators
-from p2pledger.primitives.votes import Certificate, VoteKind
-from p2pledger.primitives.work import COSTS
 from p2pledger.server.anchor import check_blocks, final_block, proved_state
 from p2pledger.server.config import SNAPSHOTS_FOLDER
 from p2pledger.storage.snapshots import Snapshots

@@ -15,11 +15,11 @@ from dataclasses import asdict, fields
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger.primitives.chain.genesis import ROLES
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.genesis import ROLES
 from p2pledger.primitives.names import register_code, suggestion
-from p2pledger.primitives.saved_text import text_of, toml_of
+from p2pledger.primitives.text.saved_text import text_of, toml_of
 from p2pledger.server.contacts import Contact, host_and_port
 from p2pledger.server.signed_files import bytes_of
 

@@ -11,8 +11,8 @@ from p2pledger.api.ledger import Ledger
 from p2pledger.cluster.consortium import load_genesis
 from p2pledger.cluster.keyfiles import KeyFile
 from p2pledger.cluster.remote import Remote
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
 
 __all__ = ["connect"]

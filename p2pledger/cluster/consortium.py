@@ -21,14 +21,14 @@ from typing import Final
 from p2pledger.cluster.development import chosen, development_parameters, measured_difficulty, money_of, stakes_of
 from p2pledger.cluster.directory import is_institution
 from p2pledger.cluster.keyfiles import KeyFile, development_keypair
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
-from p2pledger.primitives.genesis import Genesis, Member, Register
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, as_known, suggestion
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.rules import NEWEST_RULES
-from p2pledger.primitives.validators import Validator
 from p2pledger.server.config import GENESIS_FILE, ServerConfig, load_keypair, write_node_directory
 from p2pledger.storage.files import write_durably
 

@@ -23,11 +23,11 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
+from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, account_of_key
-from p2pledger.primitives.parameters import Parameters
 
 __all__ = [
     "STAKED",

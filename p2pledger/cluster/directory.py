@@ -27,7 +27,7 @@ from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.primitives.saved_text import json_of
+from p2pledger.primitives.text.saved_text import json_of
 from p2pledger.storage.files import write_durably
 
 __all__ = [

@@ -18,17 +18,17 @@ from typing import Any, Final
 
 from p2pledger.cluster.cards import Card, cards_in, read_small, read_toml, require_known, toml_lines
 from p2pledger.cluster.development import STAKED, chosen
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
-from p2pledger.primitives.genesis import Genesis, Member, Money, Register, Stake
 from p2pledger.primitives.hashing import FOUNDING_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.names import account_named, account_of_key
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.rules import NEWEST_RULES
-from p2pledger.primitives.saved_text import json_of, text_value, toml_of
-from p2pledger.primitives.validators import Validator
+from p2pledger.primitives.text.saved_text import json_of, text_value, toml_of
 from p2pledger.server.signed_files import approvals_of, approvals_text
 
 __all__ = ["Founding", "Signature", "agreed"]

@@ -24,10 +24,10 @@ from p2pledger.cluster.consortium import load_genesis, node_directory
 from p2pledger.cluster.directory import CARD_FILE, is_institution
 from p2pledger.cluster.keyfiles import KeyFile
 from p2pledger.cluster.network_file import NetworkFile
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.validators import Validator
 from p2pledger.server.config import (
     GENESIS_FILE,
     KEY_FILE,

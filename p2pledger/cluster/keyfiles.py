@@ -11,7 +11,7 @@ from typing import Final
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.saved_text import json_of, text_value
+from p2pledger.primitives.text.saved_text import json_of, text_value
 from p2pledger.server.config import KEY_FILE, load_keypair
 from p2pledger.server.original import is_marked_original, mark_original
 from p2pledger.signers.encrypted import EncryptedKey

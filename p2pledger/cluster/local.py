@@ -39,10 +39,10 @@ from p2pledger.cluster.snapshots import (
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.cluster.worlds import Worlds
 from p2pledger.network.topology import Topology
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.rules import NEWEST_RULES
 from p2pledger.server.config import KEY_FILE, NETWORK_FILE, manifest_text
 from p2pledger.storage.files import write_durably
 from p2pledger.storage.lock import DirectoryLock

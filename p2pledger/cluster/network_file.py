@@ -14,10 +14,10 @@ from typing import Final
 
 from p2pledger.cluster.cards import read_small
 from p2pledger.cluster.founding import Founding
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.saved_text import json_of, text_value
+from p2pledger.primitives.text.saved_text import json_of, text_value
 from p2pledger.server.contacts import Contact
 from p2pledger.server.signed_files import approvals_of, approvals_text, number_within
 

@@ -15,11 +15,11 @@ from typing import Final
 
 from p2pledger.api.client import Client
 from p2pledger.cluster.consortium import Consortium, suggestion
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.names import AssetKind, asset_id, register_code
 from p2pledger.primitives.reasons import sentence_of
-from p2pledger.primitives.transactions import Define, Issue, Operation, Transaction
 
 __all__ = [
     "AssetPlan",

@@ -14,9 +14,9 @@ from p2pledger.ledger.finality import FinalityProof, Turn
 from p2pledger.ledger.holding_proof import HoldingProof, check_holding, proved_owner, rows_to_prove
 from p2pledger.ledger.validator_chain import ValidatorChain
 from p2pledger.light.fetch import fetch_turns
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.genesis import Genesis
 
 __all__ = ["fetch_holding_proof"]
 

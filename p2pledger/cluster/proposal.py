@@ -12,11 +12,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, Self
 
+from p2pledger.primitives.chain.transactions import SetValidators, approval_message
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.saved_text import text_value
-from p2pledger.primitives.transactions import SetValidators, approval_message
-from p2pledger.primitives.validators import Validator
+from p2pledger.primitives.text.saved_text import text_value
 from p2pledger.server.signed_files import (
     approvals_of,
     approvals_text,

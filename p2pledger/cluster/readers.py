@@ -11,8 +11,8 @@ from p2pledger.ledger.market.conditions.rulebook import BOOK
 from p2pledger.ledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["decision"]
 

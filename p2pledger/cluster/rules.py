@@ -10,10 +10,10 @@ from p2pledger.cluster.remote import Remote, table_rows
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.rules_in_force import RulesRow
 from p2pledger.ledger.tables import Table, ValidatorsRow
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.activation import FIRST_RULES, rules_message
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
-from p2pledger.primitives.rules import FIRST_RULES, rules_message
-from p2pledger.primitives.validators import Validators
 from p2pledger.server.rules_file import RULES_FILE, RulesProposal
 
 __all__ = ["RulesStanding", "lay_out", "require_quorum", "rules_standing"]

@@ -32,7 +32,7 @@ from p2pledger.cluster.consortium import node_directory, suggestion
 from p2pledger.cluster.faults import Faults
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
-from p2pledger.primitives.saved_text import json_of
+from p2pledger.primitives.text.saved_text import json_of
 from p2pledger.server.config import CONFIG_FILE, GENESIS_FILE, KEY_FILE, LOG_FILE, NETWORK_FILE
 from p2pledger.server.tracing import TRACE_FILE
 from p2pledger.storage.files import remove_durably, sync_directory, write_durably

@@ -71,12 +71,12 @@ from p2pledger.consensus.promise import SEAL, Promise
 from p2pledger.consensus.rule import Clock, Members, Past, Rule
 from p2pledger.consensus.standing import Ask, Standing
 from p2pledger.consensus.tree import TreeBlock
-from p2pledger.primitives.blocks import Block, Header
-from p2pledger.primitives.evidence import EvidenceKind, sealed_header
+from p2pledger.primitives.chain.activation import may_exist
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.evidence import EvidenceKind, sealed_header
+from p2pledger.primitives.chain.records import BlockRecord, Record, VoteRecord
 from p2pledger.primitives.hashing import SEAL_TAG
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.records import BlockRecord, Record, VoteRecord
-from p2pledger.primitives.rules import may_exist
 
 __all__ = ["ChainEngine", "Recovered"]
 

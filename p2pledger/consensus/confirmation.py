@@ -36,7 +36,7 @@ they count, so the argument goes through with an honest member of that set. The 
 many leave at once that the rest is no quorum of the old set any more, nothing new gets final until enough of them are
 back.
 
-A range that overlaps another one of the same key convicts its signer (``primitives/evidence.py``), so an attack on
+A range that overlaps another one of the same key convicts its signer (``chain/evidence.py``), so an attack on
 finality can be punished: two conflicting final blocks show that 1/3 of the weight broke one of the two promises.
 
 ``Tally`` counts one chain. It is a value: each block has the one of its parent with its own range added, so forks share

@@ -26,7 +26,7 @@ from typing import Final
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.rule import Clock, Members, Past, Turn
 from p2pledger.consensus.standing import DposStanding, Standing
-from p2pledger.primitives.blocks import MAX_PROOF_BYTES, Header
+from p2pledger.primitives.chain.blocks import MAX_PROOF_BYTES, Header
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import COMMITMENT_TAG, tagged_hash

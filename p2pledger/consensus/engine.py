@@ -27,11 +27,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.evidence import EvidenceKind
+from p2pledger.primitives.chain.records import Record
+from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.evidence import EvidenceKind
-from p2pledger.primitives.records import Record
-from p2pledger.primitives.votes import Certificate, Vote
 
 __all__ = [
     "Accepted",
@@ -379,7 +379,7 @@ class Work(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Evidence(Effect):
-    """Two signed statements of one key that contradict each other, in the form of ``primitives/evidence.py``.
+    """Two signed statements of one key that contradict each other, in the form of ``chain/evidence.py``.
 
     The node makes a report of it for the ledger. ``kind``, ``first`` and ``second`` are those of the evidence there.
     """

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 
 __all__ = ["Orphan", "Orphans"]
 

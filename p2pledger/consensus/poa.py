@@ -23,11 +23,11 @@ from typing import Final
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.rule import Clock, Members, Past, Turn
 from p2pledger.consensus.standing import PoaStanding, Standing
-from p2pledger.primitives.blocks import MAX_PROOF_BYTES, Header
+from p2pledger.primitives.chain.blocks import MAX_PROOF_BYTES, Header
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.validators import Validators
 
 __all__ = ["PoaRule", "poa_proof"]
 

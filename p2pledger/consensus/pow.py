@@ -23,7 +23,7 @@ from typing import Final
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.rule import Members, Past, Turn
 from p2pledger.consensus.standing import PowStanding, Standing
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.keys import Keypair
 
 __all__ = ["NONCE_BYTES", "PowRule", "search_prefix", "weight_of_target", "work_hash"]

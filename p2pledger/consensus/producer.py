@@ -26,7 +26,7 @@ from p2pledger.consensus.promise import Promise
 from p2pledger.consensus.rule import Clock, Rule, Turn
 from p2pledger.consensus.standing import Ask, PowStanding, Standing
 from p2pledger.consensus.tree import TreeBlock
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.keys import Keypair
 
 __all__ = ["Producer"]

@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from p2pledger.primitives.chain.records import SEAL_KIND
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.records import SEAL_KIND
 
 __all__ = ["SEAL", "Promise"]
 

@@ -11,10 +11,10 @@ from typing import Protocol
 
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.standing import Standing
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.validators import quorum_of
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.validators import quorum_of
 
 __all__ = ["Clock", "Members", "Past", "Rule", "Turn"]
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.validators import Validators
 
 __all__ = ["Ask", "DposStanding", "PoaStanding", "PosStanding", "PowStanding", "Stake", "Standing"]
 

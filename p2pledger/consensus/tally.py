@@ -22,11 +22,11 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.consensus.engine import Effect, Evidence, Offence
-from p2pledger.primitives.evidence import EvidenceKind
+from p2pledger.primitives.chain.evidence import EvidenceKind
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind, vote_message
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.validators import Validators
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind, vote_message
 
 __all__ = ["Tally", "certificate_fault", "valid_votes"]
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from p2pledger.consensus.confirmation import Tally
 from p2pledger.consensus.engine import BlockRef
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 
 __all__ = ["TreeBlock"]
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from p2pledger.primitives.typed_text import plain_number
+from p2pledger.primitives.text.typed_text import plain_number
 
 __all__ = ["ONE", "number_of", "number_text", "times"]
 

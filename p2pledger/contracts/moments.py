@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 
-from p2pledger.primitives.dates import day_text
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.typed_text import narrow
-from p2pledger.primitives.typed_times import read_day
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.typed_times import read_day
 
 __all__ = [
     "DAY",

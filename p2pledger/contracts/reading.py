@@ -16,7 +16,7 @@ from p2pledger.contracts.moments import moment_of
 from p2pledger.contracts.observed import Observed, Unplanned
 from p2pledger.contracts.terms import Terms
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.saved_text import json_of
+from p2pledger.primitives.text.saved_text import json_of
 
 __all__ = ["Filed", "contracts_in", "read_contract"]
 

@@ -24,7 +24,7 @@ from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import CONTRACT_TAG, tagged_hash
-from p2pledger.primitives.typed_text import narrow
+from p2pledger.primitives.text.typed_text import narrow
 
 __all__ = ["KINDS", "LIMIT_BYTES", "MOST_RATE", "Kind", "Reference", "Terms"]
 

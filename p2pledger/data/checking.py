@@ -13,13 +13,13 @@ from p2pledger.data.columns import SCHEMA_VERSION, Row
 from p2pledger.data.export import Manifest, Part, parts_in
 from p2pledger.data.source import Selection, Source
 from p2pledger.data.tables import TABLES, DataTable
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import MOST_BLOCK_BATCHES
+from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, CertificateRecord, FinalRecord, Record
+from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.parameters import MOST_BLOCK_BATCHES
-from p2pledger.primitives.records import BatchRecord, BlockRecord, CertificateRecord, FinalRecord, Record
-from p2pledger.primitives.votes import Certificate
 from p2pledger.server.config import INDEX_FOLDER, ServerConfig
 from p2pledger.server.index.follower import Follower
 from p2pledger.server.index.past import Past

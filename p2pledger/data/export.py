@@ -26,10 +26,10 @@ from p2pledger.data.columns import SCHEMA_VERSION, Row
 from p2pledger.data.packages import require_packages
 from p2pledger.data.source import Source
 from p2pledger.data.tables import DataTable
+from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.saved_text import text_of
-from p2pledger.primitives.votes import VoteKind
+from p2pledger.primitives.text.saved_text import text_of
 from p2pledger.storage.files import sync_directory, write_durably
 
 __all__ = ["BLOCKS_A_FILE", "Manifest", "Part", "export", "parts_in", "whole_file"]

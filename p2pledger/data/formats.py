@@ -14,7 +14,7 @@ from p2pledger.data.columns import Column, Kind, Row
 from p2pledger.data.packages import require_packages
 from p2pledger.data.source import pages
 from p2pledger.data.tables import DataTable
-from p2pledger.primitives.dates import day_text, time_text
+from p2pledger.primitives.text.dates import day_text, time_text
 
 __all__ = ["FORMATS", "as_read", "csv_lines", "json_lines", "read", "text_cell", "write"]
 

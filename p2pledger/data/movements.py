@@ -8,7 +8,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from p2pledger.primitives.codec import Value
-from p2pledger.primitives.history import ENTRY_KINDS, MovementEntry
+from p2pledger.primitives.responses.history import ENTRY_KINDS, MovementEntry
 
 __all__ = ["Moved", "merged"]
 

@@ -28,11 +28,11 @@ from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.tables import Holding, Party, Table
-from p2pledger.primitives.blocks import MAX_BLOCK_BYTES, Block, Header
+from p2pledger.primitives.chain.blocks import MAX_BLOCK_BYTES, Block, Header
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.votes import Certificate, VoteKind
 from p2pledger.reports.trail.replay import replay
 
 __all__ = ["check_proofs", "proofs_path", "write_proofs"]

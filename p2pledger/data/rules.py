@@ -13,7 +13,7 @@ from typing import Any, Final
 from p2pledger.data.sql import Result
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggestion
-from p2pledger.primitives.saved_text import text_of, toml_of
+from p2pledger.primitives.text.saved_text import text_of, toml_of
 
 __all__ = ["BUILT_IN", "Rule", "load_rules"]
 

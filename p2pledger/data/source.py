@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import Owner, accounts_of
 from p2pledger.ledger.tables import Asset, Table
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import decode_own
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text

@@ -20,21 +20,21 @@ from p2pledger.data.source import Owners, Source, pages
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.orders import OrderRow
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow, legs_of, participants_of
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, participants_of
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import Asset, Holding, Lock, Party, Table
 from p2pledger.network.contents import concerns, named_together
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransaction
+from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.codec import decode_own
-from p2pledger.primitives.dates import day_of_text
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.forms import operation_name
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import suggestion
-from p2pledger.primitives.parameters import limits_of
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import OPERATIONS, SignedTransaction
-from p2pledger.primitives.votes import VoteKind
+from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.text.dates import day_of_text
 
 __all__ = ["TABLES", "DataTable", "table_named"]
 

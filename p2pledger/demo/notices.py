@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.api.client import News
-from p2pledger.primitives.messages import ProgressStatus
+from p2pledger.primitives.chain.messages import ProgressStatus
 
 __all__ = ["Notices"]
 

@@ -33,15 +33,15 @@ from p2pledger.demo.recount import recount
 from p2pledger.demo.scenario import Act, Advance, Call, Clock, Look, Scenario, Step, expanded
 from p2pledger.ledger.holding_proof import check_holding
 from p2pledger.load.chain import wait_agreement
-from p2pledger.primitives.amounts import amount_text, units_of, units_or_amount
+from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.forms import Blob, Field, ListOf, Operation, Salt, Text, operation_name
-from p2pledger.primitives.forms_text import NAMES, Names, assets_named, operation_kind, operation_of
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import AddLegs, Instruct, legs_digest
 from p2pledger.primitives.names import account_named, account_opened, as_known, asset_id, asset_text
+from p2pledger.primitives.notation.operations import NAMES, Names, assets_named, operation_kind, operation_of
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, rule_named, sentence_of
-from p2pledger.primitives.transactions import Open
+from p2pledger.primitives.schema.forms import Blob, Field, ListOf, Operation, Salt, Text, operation_name
+from p2pledger.primitives.text.amounts import amount_text, units_of, units_or_amount
 
 __all__ = ["PlayReport", "StepReport", "operation_fields", "play"]
 

@@ -42,8 +42,8 @@ from p2pledger.load.readings import LOOKUPS_AT_ONCE, holdings_of, look_up, open_
 from p2pledger.load.session import ClientSession
 from p2pledger.load.tape import tape_source
 from p2pledger.load.trades import Trade, TradeSource, generated_trades, generated_world
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.parameters import Parameters
 
 __all__ = ["Settings", "run_demo"]
 

@@ -67,11 +67,11 @@ from typing import Any, Final, NoReturn
 from p2pledger.cluster.consortium import BANK, DEPOSITORIES, MemberPlan, suggestion, validator_names
 from p2pledger.cluster.keyfiles import development_keypair
 from p2pledger.demo import venues
-from p2pledger.primitives.dates import NO_OFFSET, WEEKDAYS, offset_text
+from p2pledger.primitives.chain.genesis import ROLES
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.genesis import ROLES
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.saved_text import text_of, toml_of
+from p2pledger.primitives.text.dates import NO_OFFSET, WEEKDAYS, offset_text
+from p2pledger.primitives.text.saved_text import text_of, toml_of
 
 __all__ = [
     "LOOKS",

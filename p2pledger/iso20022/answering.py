@@ -13,9 +13,9 @@ from p2pledger.iso20022.incoming import read_document, read_request
 from p2pledger.iso20022.outgoing import Recipient, confirmation, rejection, status_advice
 from p2pledger.iso20022.settings import Settings
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_texts import Names
-from p2pledger.primitives.field_words import meant
-from p2pledger.primitives.statements import InstructionReasons, InstructionStatement
+from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement
 
 __all__ = ["Answers"]
 

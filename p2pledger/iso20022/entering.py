@@ -25,18 +25,18 @@ from p2pledger.iso20022.incoming import Rejected, Request, identity_of, read_doc
 from p2pledger.iso20022.settings import SETTINGS_FILE, Settings
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_texts import Names
-from p2pledger.primitives.field_words import meant
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.fails import AllowPartial, part_id
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, SetHold
 from p2pledger.primitives.names import as_known, asset_text, object_id
+from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, sentence_of
-from p2pledger.primitives.statements import InstructionStatement
-from p2pledger.primitives.transactions import Operation
+from p2pledger.primitives.responses.views import InstructionStatement
 
 __all__ = ["Gateway", "Processed", "find_instruction", "instruction_id", "parts_of"]
 

@@ -13,8 +13,8 @@ from xml.etree.ElementTree import Element
 
 from p2pledger.iso20022.inbox import MOST_BYTES
 from p2pledger.iso20022.schemas import INSTRUCTION, faults_of, parse
-from p2pledger.primitives.dates import day_of_text
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.dates import day_of_text
 
 __all__ = ["Rejected", "Request", "identity_of", "read_document", "read_request"]
 

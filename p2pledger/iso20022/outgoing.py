@@ -12,11 +12,11 @@ from p2pledger.iso20022.inbox import Message
 from p2pledger.iso20022.incoming import Request
 from p2pledger.iso20022.schemas import ADVICE, CONFIRMATION, HOLDINGS, write
 from p2pledger.iso20022.settings import Settings
-from p2pledger.primitives.dates import day_text, time_text
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_texts import Names
 from p2pledger.primitives.names import asset_text, isin_is_valid
-from p2pledger.primitives.statements import InstructionReasons, InstructionStatement, PositionLine, Positions
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement, PositionLine, Positions
+from p2pledger.primitives.text.dates import day_text, time_text
 
 __all__ = ["Recipient", "confirmation", "rejection", "statement_of_holdings", "status_advice"]
 

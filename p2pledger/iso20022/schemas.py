@@ -22,7 +22,7 @@ from typing import Any, Final, get_args, get_origin
 from xml.etree.ElementTree import Element, ParseError, SubElement, indent, tostring
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.saved_text import text_of
+from p2pledger.primitives.text.saved_text import text_of
 
 __all__ = ["ADVICE", "CONFIRMATION", "HOLDINGS", "INSTRUCTION", "faults_of", "parse", "require_packages", "write"]
 

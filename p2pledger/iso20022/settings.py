@@ -12,7 +12,7 @@ from typing import Final
 from p2pledger.iso20022.inbox import FOLDER
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import suggestion
-from p2pledger.primitives.saved_text import text_of, toml_of
+from p2pledger.primitives.text.saved_text import text_of, toml_of
 
 __all__ = ["SETTINGS_FILE", "Settings"]
 

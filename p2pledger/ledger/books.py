@@ -36,7 +36,7 @@ from p2pledger.ledger.tables import (
     lock_key,
     validators_key,
 )
-from p2pledger.primitives.validators import Validators
+from p2pledger.primitives.chain.validators import Validators
 
 __all__ = ["Books", "Mark", "Readable", "Row", "Written", "is_reported", "read_row", "validators_in_force"]
 

@@ -1,6 +1,6 @@
 """What one block may hold: batches, bytes and work.
 
-Work follows from a batch's bytes (``primitives/work.py``), so voters judge it before anything is executed. Two cases
+Work follows from a batch's bytes (``chain/work.py``), so voters judge it before anything is executed. Two cases
 are left to execution, which refuses with ``block_full`` and leaves no trace:
 
 * A batch costs more than any block may. It is older than a vote, or its maker is faulty. It is valid, so a block may
@@ -18,15 +18,15 @@ from typing import Final
 
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.holders import MOST_COUNTED
-from p2pledger.ledger.market.dealings.instructions import InstructionRow
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.parameters_in_force import capacity_terms, parameters_in_force
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Holding
-from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.chain.work import LEGS_INCLUDED
 from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Affirm, Cancel, LockInstruction, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.work import LEGS_INCLUDED
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["BlockLimits", "DueBudget", "block_limits"]
 

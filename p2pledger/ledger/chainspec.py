@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.faults import NO_FAULTS, Faults
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.parameters import Parameters
 
 __all__ = ["Chainspec"]
 

@@ -25,11 +25,11 @@ from p2pledger.ledger.capacity import block_limits
 from p2pledger.ledger.parameters_in_force import KEYS, CapacityTerms, capacity_terms
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import ParameterRow, PartRow, Table
-from p2pledger.primitives.capacity import AttestLatency
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.validators import Validator
 
 __all__ = [
     "PERIOD_MS",

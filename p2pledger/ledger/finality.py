@@ -35,13 +35,13 @@ from typing import Final, Protocol
 from p2pledger import core
 from p2pledger.ledger import proofs
 from p2pledger.ledger.tables import Table, ValidatorsRow, validators_key
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.validators import Validators
-from p2pledger.primitives.votes import Certificate, VoteKind, vote_message
 
 __all__ = [
     "MAX_FINALITY_BYTES",

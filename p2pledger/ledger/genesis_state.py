@@ -25,7 +25,7 @@ from p2pledger.ledger.tables import (
     parameter_key,
     validators_key,
 )
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.market.lookalikes import skeleton_key
 from p2pledger.primitives.names import account_named, register_code, stake_id
 from p2pledger.primitives.policies import Policy

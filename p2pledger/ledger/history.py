@@ -24,8 +24,10 @@ from p2pledger import core
 from p2pledger.ledger.books import Books, Written
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.conditions.parties import accounts_of
-from p2pledger.ledger.market.dealings.escrow import EscrowRow
-from p2pledger.ledger.market.dealings.instructions import (
+from p2pledger.ledger.market.features.escrow.rules import EscrowRow
+from p2pledger.ledger.market.features.offers.rules import OfferRow
+from p2pledger.ledger.market.features.payments.rules import Payment
+from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
     Matched,
     Processing,
@@ -33,17 +35,15 @@ from p2pledger.ledger.market.dealings.instructions import (
     legs_of,
     participants_of,
 )
-from p2pledger.ledger.market.dealings.offers import OfferRow
-from p2pledger.ledger.market.dealings.payments import Payment
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.report import ChangedRow, changed_rows, movement_of, told
 from p2pledger.ledger.tables import KEY_WIDTHS, NOBODY, Table
 from p2pledger.ledger.transition import Outcome
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Value
-from p2pledger.primitives.history import History, RowVersion
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.transactions import Transfer
+from p2pledger.primitives.responses.history import History, RowVersion
 
 __all__ = ["first_history", "history_of"]
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_amount, require_native, require_room
 from p2pledger.ledger.tables import Stake, Staked
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule"]

@@ -21,12 +21,12 @@ from typing import Final
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
-from p2pledger.ledger.market.governance.seats import voters_of
+from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import ParameterRow, Table, parameter_key
-from p2pledger.primitives.parameters import MOST_BLOCK_BATCHES, Parameters
+from p2pledger.primitives.chain.parameters import MOST_BLOCK_BATCHES, Parameters
+from p2pledger.primitives.chain.work import DUE_WORK, LEAST_BLOCK_WORK
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.work import DUE_WORK, LEAST_BLOCK_WORK
 
 __all__ = [
     "CHANGEABLE",
@@ -45,7 +45,7 @@ class CapacityTerms:
     """The parameters that no genesis has. The order of the fields is that of their identifiers, from 257."""
 
     block_work: int = 0
-    """The work that the transactions of one block may cost (``primitives/work.py``); 0 = work is not counted."""
+    """The work that the transactions of one block may cost (``chain/work.py``); 0 = work is not counted."""
     elastic: int = 0
     """1 = ``block_bytes`` follows what validators attest (``elastic.py``)."""
     elastic_min_bytes: int = 0

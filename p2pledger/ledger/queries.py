@@ -39,9 +39,9 @@ from p2pledger.ledger.tables import (
     replay_key,
     validators_key,
 )
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.validators import Validators
 
 __all__ = [
     "Finding",

@@ -20,10 +20,10 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, MovedInBulk, Movement, moved_in_bulk
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome
+from p2pledger.primitives.chain.transactions import Lock, Release
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offers import PlaceOffer
-from p2pledger.primitives.transactions import Lock, Release
 
 __all__ = ["ChangedRow", "ReportedMovement", "changed_rows", "movement_of", "movements", "told"]
 

@@ -10,11 +10,11 @@ from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.tables import Account, Asset
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import MOST_RULE_BYTES, Reason, sentence_of
-from p2pledger.primitives.rules import FIRST_RULES
 
 __all__ = [
     "BlockContext",
@@ -53,7 +53,7 @@ class Refused(InvalidInput):
     ``rule`` names what stands in the way, where that is more than the operation itself: a permission, an order of
     authority, the rules about the holders of an asset, a calendar. It goes with the receipt, cut to 64 bytes.
     ``missing`` says who has too little of what, as (account, asset, needed, there). It is for people who ask later
-    (``reading/shortages.py``), and no part of a receipt.
+    (``overview/shortages.py``), and no part of a receipt.
     """
 
     def __init__(self, reason: Reason, rule: str = "", missing: tuple[bytes, bytes, int, int] | None = None) -> None:

@@ -24,10 +24,16 @@ from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.seat_rules import EPOCHS_AHEAD, approving_weight
 from p2pledger.ledger.tables import Table, TableRow
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.activation import (
+    FIRST_RULES,
+    NEWEST_RULES,
+    RULES_VERSIONS,
+    ActivateRules,
+    rules_message,
+)
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.rules import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS, ActivateRules, rules_message
 
 __all__ = [
     "ActivateRulesRule",

@@ -13,12 +13,12 @@ from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Account, EvidenceRow, Staked, ValidatorsRow
-from p2pledger.primitives import transactions as tx
-from p2pledger.primitives.evidence import Culprit, EvidenceKind, check_evidence
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.evidence import Culprit, EvidenceKind, check_evidence
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.validators import Validators
 
 __all__ = ["EPOCHS_AHEAD", "ReportRule", "SetValidatorsRule", "approving_weight"]
 

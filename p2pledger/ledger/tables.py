@@ -13,13 +13,13 @@ from enum import IntEnum, IntFlag
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, Self
 
+from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import U64_MAX, Value, decode_own, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.forms import Formed, function_of, restorer_of
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.validators import Validator, Validators
+from p2pledger.primitives.schema.forms import Formed, function_of, restorer_of
 
 __all__ = [
     "KEY_WIDTHS",
@@ -247,7 +247,7 @@ def _values_of(row: bytes, what: str) -> tuple[Value, ...]:
 
 
 class TableRow(Formed):
-    """Base of the rows that are their fields behind version 1 (``primitives/forms.py``).
+    """Base of the rows that are their fields behind version 1 (``schema/forms.py``).
 
     Fields that later rules have added (`since(4)`) stand at the end and have defaults, which are zero or empty. A row
     in which they all have these is written without them, as it always was; any other has version 2 and all fields.

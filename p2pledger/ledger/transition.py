@@ -12,7 +12,7 @@ happen to a transaction is said in ``_execute_one``, rule by rule as in docs/pro
     6. all of its operations succeed, or none does;                       from here on it is remembered, and paid for.
 
 Before the transactions the engine's own rows are kept (``elections/``), and then what is due is done
-(``market/dealings/agenda.py``); after them the proposer of the block gets the fees and the reward.
+(``market/agenda.py``); after them the proposer of the block gets the fees and the reward.
 
 Rule by rule in Python is slow. So a block is executed in runs: the core executes transfers, locks, releases, standing
 offers and instructions by the very same rules, those about holders, permissions and calendars included, until it meets
@@ -41,9 +41,9 @@ from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.capacity import DueBudget
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elastic import count_block
+from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.conditions.membership import require_may_sign
-from p2pledger.ledger.market.dealings.agenda import NOTHING_DUE, DueDone, run_due
-from p2pledger.ledger.market.dealings.drafts import signed_before
+from p2pledger.ledger.market.features.drafts.rules import signed_before
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.parameters_in_force import capacity_terms, spec_in_force
@@ -51,18 +51,18 @@ from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.ledger.rules_in_force import require_known
 from p2pledger.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
-from p2pledger.primitives.blocks import Header
-from p2pledger.primitives.capacity import AttestLatency
+from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction
+from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.names import account_of_key
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.rules import FIRST_RULES
-from p2pledger.primitives.transactions import Report, SignedTransaction, Transaction
-from p2pledger.primitives.work import COSTS
 
 __all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", "reward_at", "simulate"]
 

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 
 from p2pledger.ledger.finality import Finality, Turn, check_headers, check_turn
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.validators import Validators
 
 __all__ = ["ValidatorChain"]
 

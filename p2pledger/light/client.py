@@ -25,11 +25,11 @@ from p2pledger.ledger.holding_proof import ProvedHolding, holding_under, proved_
 from p2pledger.ledger.tables import ValidatorsRow
 from p2pledger.ledger.validator_chain import ValidatorChain
 from p2pledger.light.fetch import fetch_finality, fetch_turns, in_time
-from p2pledger.primitives.answers import ProofsAnswer
-from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.responses.queries import ProofsAnswer
 from p2pledger.storage.files import write_durably
 
 __all__ = ["LightClient"]

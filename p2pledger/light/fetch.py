@@ -10,7 +10,7 @@ import trio
 from p2pledger.api.client import Client, RequestFailed, TimedOut
 from p2pledger.ledger.finality import Finality, Turn
 from p2pledger.ledger.validator_chain import ValidatorChain
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
 
 __all__ = ["ANSWER_S", "fetch_finality", "fetch_turns", "in_time"]

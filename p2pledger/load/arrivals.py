@@ -21,8 +21,8 @@ from math import inf, sqrt
 from pathlib import Path
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.saved_text import text_of
-from p2pledger.primitives.typed_text import narrow
+from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.primitives.text.typed_text import narrow
 
 __all__ = ["Arrivals"]
 

@@ -16,7 +16,7 @@ import trio
 
 from p2pledger.api.client import Client, ForkLine, NodeStatus
 from p2pledger.cluster.local import Cluster
-from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import P2PLedgerError
 
 __all__ = ["RESTING", "UNREACHABLE", "Standing", "forks_of", "proposers", "wait_agreement"]

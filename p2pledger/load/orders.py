@@ -7,15 +7,15 @@ from hashlib import sha256
 
 from p2pledger.cluster.consortium import Consortium
 from p2pledger.load.trades import Trade
-from p2pledger.primitives.market.links import Cross
-from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.transactions import (
+from p2pledger.primitives.chain.transactions import (
     Operation,
     SignedTransaction,
     Transaction,
     Transfer,
     delivery_versus_payment,
 )
+from p2pledger.primitives.market.links import Cross
+from p2pledger.primitives.names import asset_id
 
 __all__ = ["Order", "OrderDesk"]
 

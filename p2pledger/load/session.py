@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from p2pledger.api.client import Client, News, Progressions, Settlements
 from p2pledger.load.generator import Outcome, Outcomes
-from p2pledger.primitives.messages import Settled
+from p2pledger.primitives.chain.messages import Settled
 
 __all__ = ["ClientSession"]
 

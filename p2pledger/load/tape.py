@@ -23,9 +23,9 @@ from pathlib import Path
 from p2pledger.load.trades import Instrument, Trade, TradeSource, World
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import isin_is_valid
-from p2pledger.primitives.saved_tables import Table
-from p2pledger.primitives.saved_text import text_of
-from p2pledger.primitives.typed_text import narrow
+from p2pledger.primitives.text.saved_tables import Table
+from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.primitives.text.typed_text import narrow
 
 __all__ = ["Bar", "bars_of", "expand", "read_bars", "tape_source"]
 
@@ -59,7 +59,7 @@ class Bar:
 def read_bars(folder: Path) -> Iterator[Bar]:
     """All bars of the *.csv.gz and *.csv files of a folder, in the order of file names and lines.
 
-    The tables are read as people save them (``primitives/saved_tables.py``). InvalidInput names the file and line of
+    The tables are read as people save them (``text/saved_tables.py``). InvalidInput names the file and line of
     anything that is no bar.
     """
     if not folder.is_dir():

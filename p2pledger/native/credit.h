@@ -1,5 +1,5 @@
 /* Limits and committed positions: their rows (credit_rows.c), and what trades use and free of them (credit.c), as
- * ledger/market/dealings/credit.py does it. A function of trades that answers 0 leaves the matter to Python (dealings.h). */
+ * credit/usage.py does it. A function of trades that answers 0 leaves the matter to Python (dealings.h). */
 
 #ifndef P2L_CREDIT_H
 #define P2L_CREDIT_H

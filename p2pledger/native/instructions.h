@@ -1,5 +1,5 @@
 /* Rows of settlement instructions (instructions.c): INSTRUCTIONS, LEGS, AFFIRMATIONS and their items in DUE, as
- * ledger/market/dealings/instructions.py has them. */
+ * settlement/rows.py has them. */
 
 #ifndef P2L_INSTRUCTIONS_H
 #define P2L_INSTRUCTIONS_H

@@ -1,4 +1,4 @@
-/* How two instructions about one trade find each other (matching.c), as in ledger/market/dealings/matching.py. */
+/* How two instructions about one trade find each other (matching.c), as in settlement/matching.py. */
 
 #ifndef P2L_MATCHING_H
 #define P2L_MATCHING_H

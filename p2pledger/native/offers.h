@@ -1,4 +1,4 @@
-/* Standing offers that the bulk path places (offers.c), as ledger/market/dealings/offers.py does. */
+/* Standing offers that the bulk path places (offers.c), as offers/rules.py does. */
 
 #ifndef P2L_OFFERS_H
 #define P2L_OFFERS_H

@@ -22,7 +22,7 @@ from typing import Final
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.membership import MemberRow, RecoveredRow, is_expelled, is_reader
 from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.names import account_named
 
 __all__ = ["Admission"]

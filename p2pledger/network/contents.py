@@ -13,15 +13,15 @@ from typing import Any, Final
 from p2pledger import core
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.node.node import Node
-from p2pledger.primitives.answers import TransactionLine, TransactionsAnswer
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import Query
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.forms import Account, AssetName, Form, ListOf, Record
-from p2pledger.primitives.messages import Query
-from p2pledger.primitives.parameters import limits_of
-from p2pledger.primitives.storage_answers import Pruned
-from p2pledger.primitives.transactions import SignedTransaction
+from p2pledger.primitives.responses.queries import TransactionLine, TransactionsAnswer
+from p2pledger.primitives.responses.storage import Pruned
+from p2pledger.primitives.schema.forms import Account, AssetName, Form, ListOf, Record
 
 __all__ = ["concerns", "named_together", "transactions_told"]
 

@@ -27,8 +27,8 @@ from typing import Final
 
 from p2pledger.network.addressbook import AddressBook, Endpoint, Entry
 from p2pledger.network.effects import Dial
+from p2pledger.primitives.chain.messages import MAX_ADDRESSES, Addresses, WantAddresses
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.messages import MAX_ADDRESSES, Addresses, WantAddresses
 
 __all__ = ["Discovery", "Known"]
 

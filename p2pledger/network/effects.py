@@ -4,7 +4,7 @@
 state comes once, from ``Peer.look_around(now_ms)`` or the step of the last one. Two shells exist: ``p2pledger.server``
 (Trio, sockets, disk) and ``p2pledger.sim`` (a seeded world); both obey the effects **in order**. In particular an own
 vote in a ``Persist``, and every record before it, must be durable before any later ``Send`` leaves
-(``primitives/records.py``); writing earlier than asked is always allowed, so a shell may put the records of many steps
+(``chain/records.py``); writing earlier than asked is always allowed, so a shell may put the records of many steps
 into one durable group.
 """
 
@@ -13,8 +13,8 @@ from __future__ import annotations
 from typing import Any
 
 from p2pledger.node.effects import Compute, Effect, Halt, Log, Mark, Persist, Stage
+from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.rules import ActivateRules
 
 __all__ = [
     "CLIENT",

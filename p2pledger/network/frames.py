@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.messages import MAX_MESSAGE_BYTES
 
 __all__ = ["HANDSHAKE_LIMIT_BYTES", "HEADER_BYTES", "MESSAGE_LIMIT_BYTES", "FrameReader", "frame"]
 

@@ -19,11 +19,11 @@ from p2pledger.network.session import PeerSession
 from p2pledger.network.sync import credible_height
 from p2pledger.network.talk import Host, Talk
 from p2pledger.node.effects import Halt, Log, Persist
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.chain.records import TurnRecord
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.messages import Answer, Query
-from p2pledger.primitives.records import TurnRecord
-from p2pledger.primitives.storage_answers import StorageAnswer, TurnsAnswer
+from p2pledger.primitives.responses.storage import StorageAnswer, TurnsAnswer
 
 __all__ = ["Gaps"]
 

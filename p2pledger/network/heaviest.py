@@ -26,10 +26,10 @@ from p2pledger.network.session import PeerSession
 from p2pledger.network.sync import FAR_BEHIND, PIECE_BYTES, SYNC_BLOCKS, Sync, credible_height, require_linked
 from p2pledger.network.talk import Host, Talk
 from p2pledger.node.effects import Effect, Stage, marks_of
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import BlockMessage, Branch, Chain, Message, WantBranch, WantChain
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.messages import BlockMessage, Branch, Chain, Message, WantBranch, WantChain
 
 __all__ = ["HeaviestTalk"]
 

@@ -75,12 +75,9 @@ from p2pledger.node.effects import (
 )
 from p2pledger.node.node import Node
 from p2pledger.node.outbox import NodeEffect
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.faults import NO_FAULTS, Faults
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import (
     MAX_MESSAGE_BYTES,
     Addresses,
     Answer,
@@ -109,9 +106,12 @@ from p2pledger.primitives.messages import (
     WantPayload,
     decode_message,
 )
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.messages import (
     WantBatches as WantBatchesMessage,
 )
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.faults import NO_FAULTS, Faults
+from p2pledger.primitives.keys import Keypair
 
 __all__ = ["Peer"]
 

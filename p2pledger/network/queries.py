@@ -14,9 +14,9 @@ from p2pledger import core
 from p2pledger.ledger import queries as ledger
 from p2pledger.ledger.books import Readable
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.market.features.settlement.credit.views import check_trades
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
-from p2pledger.ledger.market.reading import views
-from p2pledger.ledger.market.reading.credit import check_trades
+from p2pledger.ledger.market.overview import views
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.ledger.proofs import prove
 from p2pledger.ledger.rule import BlockContext
@@ -25,16 +25,16 @@ from p2pledger.ledger.transition import simulate
 from p2pledger.network.contents import transactions_told
 from p2pledger.network.storage_queries import CHUNK_US, chunk_told, storage_told, turns_told
 from p2pledger.node.node import Node
-from p2pledger.primitives import answers
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
-from p2pledger.primitives.history import IndexAnswer
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.making import replace
-from p2pledger.primitives.messages import Answer, Query
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.storage_answers import Pruned
-from p2pledger.primitives.transactions import SignedTransaction
+from p2pledger.primitives.responses import queries as answers
+from p2pledger.primitives.responses.history import IndexAnswer
+from p2pledger.primitives.responses.storage import Pruned
 
 __all__ = [
     "FAILED",

@@ -31,9 +31,7 @@ from hashlib import sha256
 from typing import Final
 
 from p2pledger.network.allowance import Allowance
-from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.messages import (
     MAX_PAYLOAD_BYTES,
     MAX_PAYLOAD_IDS,
     MAX_SMALL_PAYLOAD_BYTES,
@@ -48,6 +46,8 @@ from p2pledger.primitives.messages import (
     head_id,
     payload_id,
 )
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
 
 __all__ = ["HEARTBEAT_MS", "Delivery", "Neighbour", "Outgoing", "Relay", "RelayCounters"]
 

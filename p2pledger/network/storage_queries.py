@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger.ledger.market.overview.views import NoView
 from p2pledger.ledger.market.reading.readers import Reader
-from p2pledger.ledger.market.reading.views import NoView
 from p2pledger.node.node import Node
+from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.messages import Query
-from p2pledger.primitives.storage_answers import MOST_SNAPSHOTS, MOST_TURNS, ChunkAnswer, StorageAnswer, TurnsAnswer
+from p2pledger.primitives.responses.storage import MOST_SNAPSHOTS, MOST_TURNS, ChunkAnswer, StorageAnswer, TurnsAnswer
 
 __all__ = ["CHUNK_US", "chunk_told", "storage_told", "turns_told"]
 

@@ -17,9 +17,9 @@ from itertools import pairwise
 from typing import Final
 
 from p2pledger.network.session import PeerSession
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.validators import Validators, faulty_of
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.validators import Validators, faulty_of
 
 __all__ = ["FAR_BEHIND", "PIECE_BYTES", "SYNC_BLOCKS", "Sync", "credible_height", "require_linked"]
 

@@ -16,9 +16,9 @@ from p2pledger.network.session import PeerSession
 from p2pledger.node.effects import Effect
 from p2pledger.node.node import Node
 from p2pledger.node.outbox import NodeEffect
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.messages import Message, Status
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Message, Status
 
 __all__ = ["Host", "Talk"]
 

@@ -35,7 +35,7 @@ from p2pledger.network.shaping import UNSHAPED, Chance, Link, LinkShape, Uplink
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import suggestion
-from p2pledger.primitives.saved_text import toml_of
+from p2pledger.primitives.text.saved_text import toml_of
 
 __all__ = ["NodeLinks", "Override", "Region", "Topology", "Trouble"]
 

@@ -23,10 +23,8 @@ from p2pledger.network.session import PeerSession
 from p2pledger.network.sync import FAR_BEHIND, PIECE_BYTES, SYNC_BLOCKS, Sync, credible_height, require_linked
 from p2pledger.network.talk import Host, Talk
 from p2pledger.node.effects import Effect, Mark, Stage
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.faults import Faults
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import (
     CertificateMessage,
     Chain,
     Message,
@@ -36,7 +34,9 @@ from p2pledger.primitives.messages import (
     WantCertificates,
     WantChain,
 )
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.faults import Faults
 
 __all__ = ["VotingTalk"]
 

@@ -19,11 +19,11 @@ from p2pledger.ledger.elastic import PERIOD_MS, Attested, period_of
 from p2pledger.ledger.transition import Outcome
 from p2pledger.node.chain import Entry
 from p2pledger.node.mempool import Candidate
-from p2pledger.primitives.capacity import MOST_LATENCY_MS, AttestLatency
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.capacity import MOST_LATENCY_MS, AttestLatency
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key
-from p2pledger.primitives.transactions import Transaction
 
 __all__ = ["Attester"]
 

@@ -14,11 +14,11 @@ from dataclasses import field
 from typing import Final
 
 from p2pledger import core
+from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.parameters import Parameters, limits_of
+from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG
-from p2pledger.primitives.parameters import Parameters, limits_of
-from p2pledger.primitives.rules import FIRST_RULES
-from p2pledger.primitives.work import COSTS
 
 __all__ = [
     "BadBatch",

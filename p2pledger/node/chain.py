@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from p2pledger.ledger.transition import Outcome
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 
 __all__ = ["Chain", "Entry"]
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from p2pledger.ledger.capacity import BlockLimits
 from p2pledger.node.batches import Segment
-from p2pledger.primitives.parameters import BATCH_OVERHEAD_BYTES
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES
 
 __all__ = ["cut"]
 

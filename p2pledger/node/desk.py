@@ -24,9 +24,9 @@ from p2pledger.node.chain import Entry
 from p2pledger.node.effects import Admitted, TellFinal
 from p2pledger.node.mempool import Candidate, Checked, Mempool
 from p2pledger.node.retention import retention_of
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.messages import Rules
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import Rules
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
 __all__ = ["NO_RULES", "Desk", "HandedIn", "executed_earlier", "rules_among"]

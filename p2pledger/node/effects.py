@@ -11,10 +11,10 @@ from dataclasses import field
 from enum import StrEnum
 from typing import Any
 
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import ProgressStatus, Rules
+from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.messages import ProgressStatus, Rules
-from p2pledger.primitives.records import Record
 
 __all__ = [
     "Admitted",

@@ -16,12 +16,12 @@ from p2pledger.consensus.rule import Clock, Rule
 from p2pledger.consensus.standing import Ask
 from p2pledger.node.archive import Archive, Recovery
 from p2pledger.node.epochs import Epochs
-from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.faults import Faults
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.validators import Validators
-from p2pledger.primitives.votes import Certificate, Vote
 
 __all__ = ["PAST_BLOCKS", "make_chain_engine", "make_simplex", "rule_of"]
 

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from p2pledger import core
 from p2pledger.ledger import queries
 from p2pledger.ledger.tables import Table, ValidatorsRow, validators_key
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.validators import Validators
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
 
 __all__ = ["Epochs"]
 

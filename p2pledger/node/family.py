@@ -34,13 +34,13 @@ from p2pledger.node.epochs import Epochs
 from p2pledger.node.outbox import Outbox
 from p2pledger.node.reorganisation import Head
 from p2pledger.node.rules import Rules
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.validators import Validators
-from p2pledger.primitives.votes import Certificate
 
 __all__ = ["Family", "Home"]
 

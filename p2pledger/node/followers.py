@@ -24,10 +24,10 @@ from p2pledger.node.batches import BatchPool, HeldBatch
 from p2pledger.node.chain import Chain, Entry
 from p2pledger.node.desk import Desk, executed_earlier
 from p2pledger.node.effects import Tell
+from p2pledger.primitives.chain.messages import ProgressStatus
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.messages import ProgressStatus
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.transactions import SignedTransaction
 
 __all__ = ["Followers"]
 

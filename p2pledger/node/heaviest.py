@@ -30,10 +30,10 @@ from p2pledger.node.effects import Effect, Log
 from p2pledger.node.engines import make_chain_engine
 from p2pledger.node.family import Family, Home
 from p2pledger.node.standing import Standings
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.votes import Certificate
 
 __all__ = ["Heaviest"]
 

@@ -43,11 +43,11 @@ from p2pledger.node.makers import Makers
 from p2pledger.node.mempool import Candidate, Checked, check_transactions
 from p2pledger.node.retention import retention_of
 from p2pledger.node.room import Backlog
-from p2pledger.primitives.blocks import sign_batch
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.chain.blocks import sign_batch
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.records import BatchRecord, ForgetRecord
+from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.records import BatchRecord, ForgetRecord
-from p2pledger.primitives.work import COSTS
 
 __all__ = ["Intake"]
 

@@ -13,8 +13,8 @@ from collections.abc import Callable
 
 from p2pledger import core
 from p2pledger.node.epochs import Epochs
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.validators import Validators
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
 
 __all__ = ["Makers"]
 

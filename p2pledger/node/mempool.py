@@ -15,11 +15,11 @@ from typing import Final, overload
 
 from p2pledger import core
 from p2pledger.node.batches import Segment, limits_of
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
+from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.rules import NEWEST_RULES
-from p2pledger.primitives.work import COSTS
 
 __all__ = ["CAPACITY_BYTES", "Candidate", "Checked", "Mempool", "check_transactions"]
 

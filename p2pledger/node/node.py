@@ -53,18 +53,18 @@ from p2pledger.node.retention import retention_of
 from p2pledger.node.rules import Rules
 from p2pledger.node.turns import TurnRecorder
 from p2pledger.node.voting import Voting
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.capacity import AttestLatency
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord, Record
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import NO_FAULTS, Faults
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.records import BlockRecord, FinalRecord, ReceiptsRecord, Record
-from p2pledger.primitives.rules import ActivateRules
-from p2pledger.primitives.validators import Validators
-from p2pledger.primitives.votes import Certificate
 
 __all__ = ["Node"]
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from p2pledger.consensus import engine as consensus
 from p2pledger.node.effects import Compute, Effect, Log, Mark, Stage, marks_of
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 
 __all__ = ["NodeEffect", "Outbox"]
 

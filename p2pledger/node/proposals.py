@@ -37,9 +37,9 @@ from p2pledger.node.outbox import Outbox
 from p2pledger.node.retention import retention_of
 from p2pledger.node.room import BlockRoom
 from p2pledger.node.rules import Rules
-from p2pledger.primitives.blocks import Block, Header
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.validators import Validators
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
 
 __all__ = ["Proposals", "Verdict"]
 

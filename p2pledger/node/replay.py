@@ -9,14 +9,14 @@ from __future__ import annotations
 from p2pledger import core
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
-from p2pledger.ledger.market.dealings.agenda import NOTHING_DUE, DueDone
+from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.node.archive import Archive, Recovery
 from p2pledger.node.batches import limits_of
 from p2pledger.node.chain import Chain
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import NodeStopped
-from p2pledger.primitives.genesis import Genesis
 
 __all__ = ["replay"]
 

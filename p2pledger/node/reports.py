@@ -6,10 +6,10 @@ from hashlib import sha256
 from typing import Final
 
 from p2pledger.node.mempool import Candidate
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.transactions import Report, Transaction
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key
-from p2pledger.primitives.transactions import Report, Transaction
 
 __all__ = ["Reports"]
 

@@ -27,9 +27,9 @@ from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
 from p2pledger.node.chain import Entry
 from p2pledger.node.effects import Halt
 from p2pledger.node.outbox import Outbox
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS, ActivateRules
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import NodeStopped
-from p2pledger.primitives.rules import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS, ActivateRules
 
 __all__ = ["Rules"]
 

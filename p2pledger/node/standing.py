@@ -12,7 +12,7 @@ from p2pledger.ledger.elections.dpos import Schedule
 from p2pledger.ledger.tables import Stake as StakeRow
 from p2pledger.node.chain import Chain
 from p2pledger.node.stakes import StakeFinder
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.genesis import Genesis
 
 __all__ = ["Standings", "standing_of"]
 

@@ -13,9 +13,9 @@ from p2pledger.ledger.finality import turn_of
 from p2pledger.node.archive import Archive
 from p2pledger.node.family import Family
 from p2pledger.node.retention import retention_of
-from p2pledger.primitives.blocks import Block, Header
-from p2pledger.primitives.records import TurnRecord
-from p2pledger.primitives.votes import Certificate
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.records import TurnRecord
+from p2pledger.primitives.chain.votes import Certificate
 
 __all__ = ["TurnRecorder"]
 

@@ -28,11 +28,11 @@ from p2pledger.node.chain import Entry
 from p2pledger.node.effects import Effect, Halt, Stage
 from p2pledger.node.engines import make_simplex
 from p2pledger.node.family import Family, Home
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import Faults
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.votes import Certificate, VoteKind
 
 __all__ = ["Voting"]
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from p2pledger import core
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.parameters import limits_of
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.server.index.past import Past
 
 __all__ = ["block_at"]

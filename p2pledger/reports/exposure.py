@@ -12,15 +12,15 @@ from typing import Final
 from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.running import State
 from p2pledger.ledger.market.conditions.markets import MarketRow
-from p2pledger.ledger.market.dealings.contract_terms import running
-from p2pledger.ledger.market.dealings.contracts import ContractRow, pledges_of
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, Matched, legs_of
-from p2pledger.ledger.market.dealings.netting.cycles import Entry, cycle_id
-from p2pledger.ledger.market.dealings.payments import Payment, PaymentStatus
-from p2pledger.ledger.market.dealings.repo import cover
-from p2pledger.ledger.market.dealings.repo.rows import AgreementRow, DebtRow, repos_under
+from p2pledger.ledger.market.features.contracts.execution import ContractRow, pledges_of
+from p2pledger.ledger.market.features.contracts.terms import running
+from p2pledger.ledger.market.features.netting.cycles import Entry, cycle_id
+from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
+from p2pledger.ledger.market.features.repo import cover
+from p2pledger.ledger.market.features.repo.rows import AgreementRow, DebtRow, repos_under
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
+from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.instructions import concerns
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.names import asset_id

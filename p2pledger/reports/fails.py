@@ -8,10 +8,10 @@ from decimal import Decimal
 from typing import Final
 
 from p2pledger.ledger.market.conditions.calendars import require_calendar
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, require_instruction
+from p2pledger.ledger.market.features.settlement.reasons import Standing
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, require_instruction
+from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.instructions import concerns
-from p2pledger.ledger.market.reading.reasons import Standing
 from p2pledger.ledger.rule import require_asset
 from p2pledger.ledger.tables import NOBODY
 from p2pledger.primitives.deferred import dataclass

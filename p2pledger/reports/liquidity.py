@@ -13,9 +13,9 @@ from math import sqrt
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
-from p2pledger.primitives.dates import DAY_MS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.instructions import Leg
+from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["Credit", "Ended", "Figures", "Position", "Trade", "figures_of", "funding_for", "nets_of"]
 

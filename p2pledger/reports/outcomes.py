@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable
 
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, Settlement
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, Settlement
 from p2pledger.server.index.past import Past
 
 __all__ = ["Timeline", "is_failing"]

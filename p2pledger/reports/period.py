@@ -6,7 +6,7 @@ from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.days import calendar_of, close_of
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.typed_times import read_day, read_time
+from p2pledger.primitives.text.typed_times import read_day, read_time
 from p2pledger.server.index.past import Past
 
 __all__ = ["period_of", "reading_at"]

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.dealings.fails.parts import Pieces
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow, legs_of, require_instruction
-from p2pledger.ledger.market.dealings.netting.novation import NOVATED, side_id
+from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
 from p2pledger.primitives.market.fails import part_id
 
 __all__ = ["agreed_legs", "pieces_of", "successors_of"]

@@ -16,15 +16,21 @@ from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow, Moment, legs_of, require_instruction
-from p2pledger.ledger.market.dealings.offers import OfferRow
+from p2pledger.ledger.market.features.offers.rules import OfferRow
+from p2pledger.ledger.market.features.settlement.rows import (
+    InstructionRow,
+    LegRow,
+    Moment,
+    legs_of,
+    require_instruction,
+)
+from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.instructions import concerns
 from p2pledger.ledger.rule import require_asset
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.transactions import SignedTransaction, Transfer
 from p2pledger.reports.blocks import block_at
 from p2pledger.reports.names import amount_of, party_text
 from p2pledger.reports.successors import agreed_legs, pieces_of

@@ -16,9 +16,9 @@ from p2pledger.ledger.market.conditions.instruments import instrument_of
 from p2pledger.ledger.market.conditions.parties import party_named
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.rule import require_asset
-from p2pledger.primitives.dates import day_text, time_text
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.reports.names import find_party, party_text
 from p2pledger.reports.trades import Trade
 

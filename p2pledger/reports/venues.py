@@ -15,10 +15,10 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.markets import first_attempt_ms
-from p2pledger.ledger.market.dealings.fails.parts import Pieces
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, Moment
+from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Moment
+from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.instructions import concerns
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.reports.names import party_text

@@ -14,11 +14,11 @@ from p2pledger import core
 from p2pledger.ledger.finality import Turn
 from p2pledger.ledger.snapshot import import_chunks
 from p2pledger.ledger.validator_chain import ValidatorChain
-from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.records import CertificateRecord
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.parameters import limits_of
-from p2pledger.primitives.records import CertificateRecord
 from p2pledger.storage.errors import DamagedStore
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.store import Store

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from p2pledger.node.archive import Recovery
-from p2pledger.primitives.records import (
+from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
@@ -21,7 +21,7 @@ from p2pledger.primitives.records import (
     Record,
     TurnRecord,
 )
-from p2pledger.primitives.votes import VoteKind
+from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.storage.store import Store
 
 __all__ = ["StoreArchive", "recovery_of"]

@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from p2pledger.network.peer import Peer
-from p2pledger.primitives.messages import Answer, Query
+from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.server.config import ServerConfig
 from p2pledger.server.exchange import Exchange
 from p2pledger.server.health import Monitor

@@ -23,11 +23,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.network.topology import Topology
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.saved_text import json_of, text_of, whole_number
+from p2pledger.primitives.text.saved_text import json_of, text_of, whole_number
 from p2pledger.server.contacts import host_and_port
 from p2pledger.signers.files import PROTECTED_SCHEMA, protected_key
 from p2pledger.storage.files import write_durably

@@ -18,7 +18,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.hashing import CONTACT_TAG
 from p2pledger.primitives.keys import Keypair, verify
-from p2pledger.primitives.saved_text import json_of, text_value
+from p2pledger.primitives.text.saved_text import json_of, text_value
 from p2pledger.server.signed_files import bytes_of, number_within
 from p2pledger.storage.files import write_durably
 

@@ -47,8 +47,8 @@ from p2pledger.network.effects import (
     Started,
     TimerFired,
 )
+from p2pledger.primitives.chain.records import LAZY_MS, Record, must_be_durable
 from p2pledger.primitives.errors import NodeStopped
-from p2pledger.primitives.records import LAZY_MS, Record, must_be_durable
 from p2pledger.server.clock import Clock
 from p2pledger.server.disk import Disk
 

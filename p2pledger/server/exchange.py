@@ -22,11 +22,11 @@ from p2pledger.api.connection import RequestFailed
 from p2pledger.api.questions import Questions
 from p2pledger.network.peer import Peer
 from p2pledger.network.transport import Address
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.chain.validators import faulty_of
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
-from p2pledger.primitives.messages import Answer, Query
-from p2pledger.primitives.validators import faulty_of
 from p2pledger.server.config import PeerAddress, ServerConfig
 from p2pledger.server.contacts import Contact, Contacts, host_and_port
 from p2pledger.server.journal import Journal

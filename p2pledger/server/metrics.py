@@ -17,7 +17,7 @@ import h11
 import trio
 
 from p2pledger.network.queries import NodeStatus
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.server.contacts import host_and_port
 from p2pledger.server.health import STATES, Health

@@ -20,11 +20,11 @@ from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.transition import execute_block
 from p2pledger.ledger.validator_chain import ValidatorChain
 from p2pledger.node.engines import PAST_BLOCKS
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import TurnRecord
+from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.records import TurnRecord
-from p2pledger.primitives.votes import Certificate
 from p2pledger.server.anchor import check_blocks, final_block, proved_state, scanned
 from p2pledger.server.config import (
     INDEX_FOLDER,

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from p2pledger.network.effects import CLIENT, Event, Received, SessionClosed, SessionOpened
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.validators import Validators
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
 
 __all__ = ["AGREEING", "Readiness", "hears_enough"]
 

@@ -12,7 +12,7 @@ import trio
 from p2pledger.ledger.finality import Turn
 from p2pledger.ledger.snapshot import MAX_CHUNK_BYTES
 from p2pledger.node.retention import Retention
-from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.codec import decode_own
 from p2pledger.server.archive import StoreArchive
 from p2pledger.storage.errors import DamagedStore

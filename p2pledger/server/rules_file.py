@@ -16,9 +16,9 @@ from typing import Any, Final, Self
 
 import trio
 
+from p2pledger.primitives.chain.activation import ActivateRules, rules_message
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.rules import ActivateRules, rules_message
 from p2pledger.server.signed_files import (
     approvals_of,
     approvals_text,

@@ -13,8 +13,8 @@ from p2pledger.network.effects import Effect, Event, Identity
 from p2pledger.network.topology import Trouble
 from p2pledger.network.transport import Address, Counters, Sessions
 from p2pledger.node.archive import Archive, Recovery
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
 from p2pledger.server.clock import Clock
 from p2pledger.server.driver import Driver

@@ -21,12 +21,12 @@ from p2pledger.network.handshake import LocalEnd
 from p2pledger.network.peer import Peer
 from p2pledger.network.transport import Sessions
 from p2pledger.network.transport.opening import LogLine
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.records import Record
-from p2pledger.primitives.rules import ActivateRules
 from p2pledger.server.addresses import Addresses
 from p2pledger.server.archive import StoreArchive, recovery_of
 from p2pledger.server.attendant import Attendant

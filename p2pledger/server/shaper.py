@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from p2pledger.network.effects import CLIENT, Identity
 from p2pledger.network.shaping import Link
 from p2pledger.network.topology import NodeLinks, Topology, Trouble
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.server.contacts import Contact
 
 __all__ = ["Shaper"]

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair, verify
-from p2pledger.primitives.saved_text import json_of, whole_number
+from p2pledger.primitives.text.saved_text import json_of, whole_number
 from p2pledger.storage.files import write_durably
 
 __all__ = [

@@ -25,12 +25,12 @@ from p2pledger.ledger.finality import Turn
 from p2pledger.ledger.snapshot import Importer, export_chunks
 from p2pledger.ledger.validator_chain import ValidatorChain
 from p2pledger.light.fetch import ANSWER_S, fetch_finality, in_time
-from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, FinalRecord, ReceiptsRecord, Record, TurnRecord
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.records import BatchRecord, BlockRecord, FinalRecord, ReceiptsRecord, Record, TurnRecord
 from p2pledger.server.anchor import check_receipts, scanned
 from p2pledger.server.config import ServerConfig
 from p2pledger.server.journal import Journal

@@ -17,9 +17,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
 
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.records import BatchRecord, BlockRecord, CertificateRecord, FinalRecord, Record
-from p2pledger.primitives.votes import VoteKind
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, CertificateRecord, FinalRecord, Record
+from p2pledger.primitives.chain.votes import VoteKind
 
 __all__ = ["TIMINGS_FILE", "Timing", "TimingsWriter", "read_timing"]
 

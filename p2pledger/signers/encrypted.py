@@ -15,7 +15,7 @@ from nacl.secret import Aead
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.saved_text import whole_number
+from p2pledger.primitives.text.saved_text import whole_number
 from p2pledger.signers import passphrases
 
 __all__ = ["EncryptedKey", "encrypt", "environment_for"]

@@ -22,7 +22,7 @@ from typing import Any, Final
 from p2pledger.primitives.errors import InvalidInput, SignerFailed
 from p2pledger.primitives.hashing import HELLO_TAG
 from p2pledger.primitives.keys import Keypair, verify
-from p2pledger.primitives.shown import visible
+from p2pledger.primitives.text.display import visible
 from p2pledger.signers.passphrases import VARIABLE
 
 __all__ = ["ExternalSigner"]

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.saved_text import text_of
+from p2pledger.primitives.text.saved_text import text_of
 
 __all__ = ["FILE_VARIABLE", "VARIABLE", "configured", "for_new_key", "from_file", "typed", "typed_twice"]
 

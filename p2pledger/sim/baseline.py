@@ -33,20 +33,20 @@ from itertools import permutations
 from math import ceil
 from typing import Final
 
-from p2pledger.ledger.market.dealings.links import check_registers
+from p2pledger.ledger.market.features.links.rules import check_registers
 from p2pledger.ledger.queries import check_conservation, rows
 from p2pledger.ledger.tables import Holding, Table, asset_of
 from p2pledger.network.peer import Peer
 from p2pledger.node.archive import Archive, Recovery
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.genesis import Genesis, Member, Register
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text, register_code
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import Define, Issue, Operation, Transaction, Transfer
-from p2pledger.primitives.validators import Validator
 from p2pledger.sim.chance import secret_of, stream
 from p2pledger.sim.clients import Client
 from p2pledger.sim.links import Delay, Weather

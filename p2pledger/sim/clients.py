@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from p2pledger.network.effects import CLIENT, Identity
+from p2pledger.primitives.chain.messages import Follow, Progress, Settled, Submit, Submitted, decode_message
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import Follow, Progress, Settled, Submit, Submitted, decode_message
 from p2pledger.primitives.reasons import Reason
 from p2pledger.sim.evidence import Notice, ProgressNotice
 from p2pledger.sim.market import Order

@@ -23,7 +23,7 @@ from collections.abc import Iterable
 import msgpack
 
 from p2pledger.node.archive import Recovery
-from p2pledger.primitives.records import (
+from p2pledger.primitives.chain.records import (
     SEAL_KIND,
     BatchRecord,
     BlockRecord,

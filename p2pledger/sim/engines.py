@@ -21,8 +21,8 @@ from p2pledger.ledger.queries import rows
 from p2pledger.ledger.securities import securities_root
 from p2pledger.ledger.tables import Holding, Table, asset_of
 from p2pledger.network.peer import Peer
+from p2pledger.primitives.chain.transactions import Define, Issue, delivery_versus_payment
 from p2pledger.primitives.names import account_named, asset_text
-from p2pledger.primitives.transactions import Define, Issue, delivery_versus_payment
 from p2pledger.sim.chance import stream
 from p2pledger.sim.checkers import judge
 from p2pledger.sim.evidence import Violation

@@ -16,13 +16,9 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
-from p2pledger.primitives.genesis import Genesis, Member, Money, Register, Stake
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market.offers import PlaceOffer
-from p2pledger.primitives.names import account_named, account_of_key, asset_id
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import (
+from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import (
     Define,
     Issue,
     Lock,
@@ -36,8 +32,12 @@ from p2pledger.primitives.transactions import (
     Unstake,
     delivery_versus_payment,
 )
-from p2pledger.primitives.transactions import Stake as StakeMoney
-from p2pledger.primitives.validators import Validator
+from p2pledger.primitives.chain.transactions import Stake as StakeMoney
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.offers import PlaceOffer
+from p2pledger.primitives.names import account_named, account_of_key, asset_id
+from p2pledger.primitives.policies import Policy
 from p2pledger.sim.chance import secret_of
 
 __all__ = ["BROKERS", "DIFFICULTY", "Market", "Order"]

@@ -9,9 +9,9 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import TextIO
 
+from p2pledger.primitives.chain.messages import Message, ProposalMessage, VoteMessage, decode_message
+from p2pledger.primitives.chain.votes import Vote
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.messages import Message, ProposalMessage, VoteMessage, decode_message
-from p2pledger.primitives.votes import Vote
 
 __all__ = ["Trace"]
 

@@ -54,9 +54,9 @@ from p2pledger.network.effects import (
 from p2pledger.network.tracing import Moment, Timelines
 from p2pledger.network.tracing import Trace as Moments
 from p2pledger.node.archive import Archive, Recovery
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord, BlockRecord, CertificateRecord, must_be_durable
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.records import LAZY_MS, BatchRecord, BlockRecord, CertificateRecord, must_be_durable
 from p2pledger.sim.chance import stream
 from p2pledger.sim.disk import Disk
 from p2pledger.sim.evidence import Evidence, FinalClaim, RootClaim, VoteSent

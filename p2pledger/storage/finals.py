@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from p2pledger.primitives.storage_answers import Pruned
+from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.storage.database import CHAIN, Connection
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.pruning import number_in

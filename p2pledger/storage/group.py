@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from p2pledger.primitives.records import (
+from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
@@ -22,7 +22,7 @@ from p2pledger.primitives.records import (
     Record,
     TurnRecord,
 )
-from p2pledger.primitives.votes import VoteKind
+from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.storage.database import Connection
 from p2pledger.storage.tables import (
     BATCHES,

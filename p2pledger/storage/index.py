@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.primitives.codec import encode_own
-from p2pledger.primitives.history import History
+from p2pledger.primitives.responses.history import History
 from p2pledger.storage.index_reader import (
     APPLICATION_ID,
     CACHE_KIB,

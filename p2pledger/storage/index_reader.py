@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.primitives.codec import Value, decode_own
-from p2pledger.primitives.history import BlockEntries, OutcomeLine
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.storage_answers import Pruned
+from p2pledger.primitives.responses.history import BlockEntries, OutcomeLine
+from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.storage.errors import DamagedStore, StorageFailed
 
 __all__ = [

@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.primitives.records import SEAL_KIND
-from p2pledger.primitives.votes import VoteKind
+from p2pledger.primitives.chain.records import SEAL_KIND
+from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.storage.database import PRUNED_FORMAT, Connection
 from p2pledger.storage.tables import BATCHES, BLOCKS, from_u64, repeated_name, to_u64
 from p2pledger.storage.verify import block_of

@@ -32,9 +32,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final
 
-from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.records import (
+from p2pledger.primitives.chain.records import (
     SEAL_KIND,
     BatchRecord,
     BlockRecord,
@@ -43,7 +41,9 @@ from p2pledger.primitives.records import (
     Record,
     VoteRecord,
 )
-from p2pledger.primitives.votes import VoteKind
+from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.storage import pruning
 from p2pledger.storage.database import (
     CHAIN,

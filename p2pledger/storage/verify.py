@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.storage.database import Connection
 from p2pledger.storage.errors import DamagedStore, StorageFailed

@@ -20,7 +20,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.shown import plain_of
+from p2pledger.primitives.text.display import plain_of
 from p2pledger.web import (
     chain,
     clearing,

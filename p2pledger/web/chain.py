@@ -9,14 +9,14 @@ from typing import Annotated, Any, Final
 
 from p2pledger import core
 from p2pledger.network.contents import concerns
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_types import Digest
-from p2pledger.primitives.forms import operation_name, within
-from p2pledger.primitives.forms_text import Names, operation_plain
-from p2pledger.primitives.parameters import limits_of
+from p2pledger.primitives.notation.operations import Names, operation_plain
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
-from p2pledger.primitives.transactions import Operation, SignedTransaction
+from p2pledger.primitives.schema.field_types import Digest
+from p2pledger.primitives.schema.forms import operation_name, within
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Limit, Resource, read
 from p2pledger.web.votes import Step, VoteLine, steps_of, votes_of

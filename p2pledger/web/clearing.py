@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import Final
 
 from p2pledger.ledger.market.conditions.markets import MarketRow
-from p2pledger.ledger.market.dealings.netting.defaults import DefaultRow
-from p2pledger.ledger.market.reading.netting import losses
+from p2pledger.ledger.market.features.netting.defaults import DefaultRow
+from p2pledger.ledger.market.features.netting.views import losses
 from p2pledger.ledger.market.reading.readers import NotEntitled
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.deferred import dataclass

@@ -16,9 +16,9 @@ from p2pledger.contracts.words import CHOICES, EVENTS, Said
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_types import Account, Reference
-from p2pledger.primitives.forms import within
-from p2pledger.primitives.statements import ContractLine, Contracts
+from p2pledger.primitives.responses.views import ContractLine, Contracts
+from p2pledger.primitives.schema.field_types import Account, Reference
+from p2pledger.primitives.schema.forms import within
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Resource, read
 

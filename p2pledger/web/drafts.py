@@ -17,8 +17,8 @@ from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_types import Account, Digest, PublicKey, Signature
-from p2pledger.primitives.forms import OPTIONAL
+from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
+from p2pledger.primitives.schema.forms import OPTIONAL
 from p2pledger.web.chain import OperationLine, operation_lines
 from p2pledger.web.errands import Errand, File
 from p2pledger.web.look import NO_KEY, Look

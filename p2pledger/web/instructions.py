@@ -10,13 +10,13 @@ from typing import Annotated, Final
 
 from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, Matched, legs_of
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_types import Account, Reference
-from p2pledger.primitives.forms import OPTIONAL, within
-from p2pledger.primitives.statements import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
+from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
+from p2pledger.primitives.schema.field_types import Account, Reference
+from p2pledger.primitives.schema.forms import OPTIONAL, within
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Limit, Resource, read
 from p2pledger.web.searching import instruction_named

@@ -14,10 +14,10 @@ from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_types import Account
-from p2pledger.primitives.forms import within
 from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.statements import ContractLine
+from p2pledger.primitives.responses.views import ContractLine
+from p2pledger.primitives.schema.field_types import Account
+from p2pledger.primitives.schema.forms import within
 from p2pledger.web.contracts import projected
 from p2pledger.web.instructions import open_of
 from p2pledger.web.look import Look

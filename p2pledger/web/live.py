@@ -21,8 +21,8 @@ from starlette.types import Receive, Scope, Send
 
 from p2pledger.api.events import position_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.forms import Account
-from p2pledger.primitives.history import Position
+from p2pledger.primitives.responses.history import Position
+from p2pledger.primitives.schema.forms import Account
 from p2pledger.web.chain import block_line
 from p2pledger.web.members import happened
 from p2pledger.web.problems import Problematic, problem_of

@@ -13,16 +13,16 @@ from contextlib import contextmanager
 from difflib import get_close_matches
 from typing import Any, Final
 
+from p2pledger.ledger.market.overview.views import VIEWS
 from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.market.reading.readers import NotEntitled
-from p2pledger.ledger.market.reading.views import VIEWS
 from p2pledger.ledger.tables import Asset, Party, ValidatorsRow
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.forms import AssetName, Field
-from p2pledger.primitives.forms_text import value_of
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.operations import value_of
+from p2pledger.primitives.schema.forms import AssetName, Field
 from p2pledger.server.config import ServerConfig
 from p2pledger.server.index.past import Past
 from p2pledger.storage.index_reader import PastState

@@ -9,10 +9,10 @@ from typing import Annotated, Final
 from p2pledger.ledger.market.conditions.instruments import InstrumentRow, circulating
 from p2pledger.ledger.tables import Asset, Holding, Party, Table
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import AssetName
-from p2pledger.primitives.forms import OPTIONAL
 from p2pledger.primitives.names import AssetKind, asset_text
-from p2pledger.primitives.statements import Actions
+from p2pledger.primitives.responses.views import Actions
+from p2pledger.primitives.schema.field_types import AssetName
+from p2pledger.primitives.schema.forms import OPTIONAL
 from p2pledger.web.look import Look
 from p2pledger.web.resources import After, Limit, Resource, read
 

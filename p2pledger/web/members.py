@@ -9,16 +9,16 @@ from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.tables import Party
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_types import Account, AssetName, Reference
-from p2pledger.primitives.forms import OPTIONAL, within
-from p2pledger.primitives.history import Position
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.statements import (
+from p2pledger.primitives.responses.history import Position
+from p2pledger.primitives.responses.views import (
     Income,
     OrderRecords,
     Positions,
     Tasks,
 )
+from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
+from p2pledger.primitives.schema.forms import OPTIONAL, within
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Limit, Resource, read
 

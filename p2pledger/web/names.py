@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.ledger.tables import Asset, Party
-from p2pledger.primitives.field_texts import Names
 from p2pledger.primitives.names import account_named
+from p2pledger.primitives.notation.values import Names
 
 __all__ = ["KnownNames", "names_of"]
 

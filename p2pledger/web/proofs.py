@@ -7,9 +7,9 @@ from typing import Final
 
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.ledger.finality import FinalityProof, Turn, check_finality
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.field_types import Account, AssetName
+from p2pledger.primitives.schema.field_types import Account, AssetName
 from p2pledger.web.chain import BlockName, height_named
 from p2pledger.web.errands import Errand, File
 from p2pledger.web.look import Look

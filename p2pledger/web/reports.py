@@ -11,8 +11,8 @@ from typing import Annotated, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_types import Account
-from p2pledger.primitives.forms import OPTIONAL, within
+from p2pledger.primitives.schema.field_types import Account
+from p2pledger.primitives.schema.forms import OPTIONAL, within
 from p2pledger.reports.exposure import Exposure, exposures
 from p2pledger.reports.fails import Fail, FailGroup, fails, grouped
 from p2pledger.reports.names import find_assets

@@ -18,11 +18,11 @@ from dataclasses import dataclass, field, make_dataclass, replace
 from inspect import Parameter, getdoc, signature
 from typing import Annotated, Any, Final, TypeAlias, TypeVar, get_type_hints
 
-from p2pledger.ledger.market.reading.views import ARGUMENTS, VIEWS
+from p2pledger.ledger.market.overview.views import ARGUMENTS, VIEWS
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_types import Account
-from p2pledger.primitives.field_words import defaults_of, meant
-from p2pledger.primitives.forms import OPTIONAL, Blob, Field, Form, Switch, Text, form_of, within
+from p2pledger.primitives.notation.descriptions import defaults_of, meant
+from p2pledger.primitives.schema.field_types import Account
+from p2pledger.primitives.schema.forms import OPTIONAL, Blob, Field, Form, Switch, Text, form_of, within
 from p2pledger.web.look import Look
 
 __all__ = ["BYTES", "JSON", "After", "Limit", "Offset", "Resource", "do", "page_of", "read", "views"]

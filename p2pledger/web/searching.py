@@ -10,13 +10,13 @@ from typing import Annotated, Final
 from unicodedata import normalize
 
 from p2pledger.ledger.market.conditions.orders import OrderRow
-from p2pledger.ledger.market.dealings.instructions import InstructionRow
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.tables import Asset, Party
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.forms import within
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.statements import InstructionLine
+from p2pledger.primitives.responses.views import InstructionLine
+from p2pledger.primitives.schema.forms import within
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Resource, read
 

@@ -15,7 +15,7 @@ from p2pledger.network.admission import Admission
 from p2pledger.network.effects import CLIENT, Identity
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.typed_times import read_day, read_time
+from p2pledger.primitives.text.typed_times import read_day, read_time
 from p2pledger.server.config import load_config, load_genesis, load_keypair
 from p2pledger.server.index.past import NotKept, Past
 from p2pledger.storage.errors import DamagedStore, StorageFailed

@@ -9,13 +9,13 @@ from typing import Annotated, Final
 import trio
 
 from p2pledger.api.client import NotFinalInTime, Outcome
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.forms import within
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
-from p2pledger.primitives.statements import Shortages, ShortLine
-from p2pledger.primitives.transactions import SignedTransaction
+from p2pledger.primitives.responses.views import Shortages, ShortLine
+from p2pledger.primitives.schema.forms import within
 from p2pledger.web.errands import Errand
 from p2pledger.web.look import Look
 from p2pledger.web.resources import BYTES, Resource, do

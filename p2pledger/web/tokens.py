@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2pledger.primitives.codec import Fields, decode, encode
-from p2pledger.primitives.dates import time_text
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.field_types import PublicKey
-from p2pledger.primitives.forms import form_of, reader_of, values_of, within
 from p2pledger.primitives.hashing import WEB_TOKEN_TAG
 from p2pledger.primitives.keys import Keypair, verify
+from p2pledger.primitives.schema.field_types import PublicKey
+from p2pledger.primitives.schema.forms import form_of, reader_of, values_of, within
+from p2pledger.primitives.text.dates import time_text
 
 __all__ = ["LONGEST_MS", "Token", "read_token"]
 

@@ -12,7 +12,7 @@ from p2pledger import core
 from p2pledger.ledger.finality import Turn, turn_of
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.transition import execute_block
-from p2pledger.primitives.votes import Certificate, VoteKind
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.reports.blocks import block_at
 from p2pledger.web.look import Look
 from p2pledger.web.problems import Problematic

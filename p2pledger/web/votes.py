@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from typing import Final
 
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.votes import Certificate, VoteKind
 from p2pledger.server.timings import read_timing
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Limit, Resource, read

@@ -32,9 +32,7 @@ from p2pledger.network.certificates import NodeCertificate
 from p2pledger.network.effects import VALIDATOR, Event, Received
 from p2pledger.network.handshake import LocalEnd
 from p2pledger.network.transport import Sessions
-from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.messages import (
     Answer,
     Follow,
     Message,
@@ -47,10 +45,12 @@ from p2pledger.primitives.messages import (
     Submitted,
     decode_message,
 )
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.statements import Positions
-from p2pledger.primitives.transactions import Issue
+from p2pledger.primitives.responses.views import Positions
 from tests.server.small_node import (
     BANK,
     BANK_KEY,

@@ -7,14 +7,14 @@ import pytest
 
 from p2pledger.api.drafts import MAX_DRAFT_BYTES, Draft
 from p2pledger.api.ledger import Ledger
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Define, SignedTransaction, Transaction, delivery_versus_payment
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.forms_text import Names
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, asset_id
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.notation.operations import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Define, SignedTransaction, Transaction, delivery_versus_payment
 from tests.server.small_node import BANK_KEY, connect, genesis_of, make_directory, running
 
 ALICE, BOB = account_named("alice"), account_named("bob")

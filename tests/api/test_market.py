@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from p2pledger.api.market import Market
-from p2pledger.primitives.field_texts import NAMES
+from p2pledger.primitives.notation.values import NAMES
 
 
 def test_every_operation_is_a_method_that_explains_its_fields() -> None:

@@ -18,15 +18,15 @@ from p2pledger.network.certificates import NodeCertificate
 from p2pledger.network.effects import OBSERVER
 from p2pledger.network.handshake import LocalEnd
 from p2pledger.network.transport import Refused, connect, open_session
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.genesis import Member
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Member
+from p2pledger.primitives.chain.transactions import Issue, Operation, Transaction, Transfer
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer
 from p2pledger.primitives.names import account_named
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Issue, Operation, Transaction, Transfer
 from p2pledger.server import ServerConfig
 from p2pledger.server.serve import RunningServer
 from tests.server.small_node import (

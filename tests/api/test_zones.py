@@ -10,8 +10,8 @@ import pytest
 
 from p2pledger.api.zones import offsets_of, with_offsets
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.forms_text import Names, operation_of
 from p2pledger.primitives.market.calendars import MOST_OFFSET_CHANGES, NO_OFFSET, OffsetChange, SetCalendar
+from p2pledger.primitives.notation.operations import Names, operation_of
 
 
 def ms(year: int, month: int, day: int, hour: int = 0) -> int:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.bench.settling import Plan, failed_slots, nullified_between, run_plan
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import InvalidInput
 from tests.bench.silent import Silent
 from tests.primitives.samples import header

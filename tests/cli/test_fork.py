@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.ledger.market.reading import evidence
+from p2pledger.ledger.market.features.validators import evidence_view as evidence
 from tests.cli.commands import Command
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"

@@ -7,9 +7,9 @@ import pytest
 
 from p2pledger.cli import output
 from p2pledger.cluster.consortium import load_genesis
-from p2pledger.primitives.forms import operation_name
+from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import OPERATIONS
+from p2pledger.primitives.schema.forms import operation_name
 from tests.cli.commands import Command
 
 BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"

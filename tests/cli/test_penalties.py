@@ -10,8 +10,8 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.primitives.dates import DAY_MS, day_text
 from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.cli.commands import Command, Done
 from tests.ledger.market.trading import at
 

@@ -13,7 +13,7 @@ from p2pledger.api.client import Client, Refused, Viewed
 from p2pledger.api.drafts import Draft
 from p2pledger.cluster.control import running_state
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.key_statements import DraftLine
+from p2pledger.primitives.responses.keys import DraftLine
 from tests.cli.commands import Command
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.chain.parameters import Parameters
 from tests.cli.commands import Command
 
 

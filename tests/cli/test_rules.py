@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from p2pledger.primitives.rules import NEWEST_RULES
+from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.cli.commands import Command
 
 

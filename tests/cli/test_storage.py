@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cluster.consortium import node_directory
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.server.config import load_config, write_config
 from p2pledger.server.disk_usage import usage_of
 from p2pledger.server.pruning import prune_directory

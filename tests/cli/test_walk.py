@@ -7,9 +7,9 @@ import pytest
 import p2pledger.node.rules as node_rules
 from p2pledger.cli.walk import walk
 from p2pledger.network.effects import RulesRead
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.rules import ActivateRules
 from p2pledger.storage.store import Store
 from tests.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
 

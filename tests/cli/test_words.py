@@ -8,9 +8,9 @@ import pytest
 from p2pledger.cli.orders import order_table
 from p2pledger.cli.tasks import break_table
 from p2pledger.demo.scenario import Clock, expanded
-from p2pledger.primitives.forms_text import Names
 from p2pledger.primitives.names import account_named, asset_id
-from p2pledger.primitives.statements import BreakLine, OrderLine, OrderRecord
+from p2pledger.primitives.notation.operations import Names
+from p2pledger.primitives.responses.views import BreakLine, OrderLine, OrderRecord
 from tests.cli.commands import Command
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"

@@ -10,7 +10,7 @@ from p2pledger.cluster.continuing import waits_for
 from p2pledger.cluster.directory import STATE_FILE, ClusterState, NodeState
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 from tests.cluster.test_local import trade
 from tests.server.small_node import genesis_of
 

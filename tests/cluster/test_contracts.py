@@ -15,7 +15,7 @@ import trio
 from p2pledger import Cluster, Ledger
 from p2pledger.contracts.terms import Terms
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.statements import ContractLine
+from p2pledger.primitives.responses.views import ContractLine
 
 CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
 PATIENCE_S = 300.0

@@ -4,10 +4,10 @@ import pytest
 
 from p2pledger.cluster.consortium import Consortium
 from p2pledger.cluster.development import block_ms, chosen, development_parameters, measured_difficulty, needed_weight
+from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.genesis import ENGINES, PROFILES, Genesis
 from p2pledger.primitives.names import account_named, account_of_key
-from p2pledger.primitives.parameters import Parameters
 
 
 @pytest.mark.parametrize("profile", PROFILES)

@@ -9,10 +9,10 @@ import trio
 from p2pledger.api.client import Client
 from p2pledger.cluster.local import Cluster
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Operation, SetValidators, Transaction, Transfer
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.transactions import Operation, SetValidators, Transaction, Transfer
 
 SHARE = asset_id("CNE100000007@CSDC")
 EPOCH_BLOCKS = 40

@@ -15,9 +15,9 @@ from p2pledger.cluster.consortium import Consortium
 from p2pledger.cluster.directory import STATE_FILE, ClusterState, NodeState, ProcessIdentity
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed, NodeProcess
+from p2pledger.primitives.chain.transactions import Transaction, delivery_versus_payment
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.transactions import Transaction, delivery_versus_payment
 from p2pledger.storage.lock import DirectoryLock
 
 SHARE, MONEY = "CNE100000007@CSDC", "CNY@ICBC"

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cluster.proposal import Proposal, changed
+from p2pledger.primitives.chain.transactions import SetValidators
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.transactions import SetValidators
-from p2pledger.primitives.validators import Validator
 
 KEYS = sorted((Keypair.from_seed(bytes([i]) * 32) for i in range(1, 5)), key=lambda keypair: keypair.public_key)
 SEATS = tuple(Validator(keypair.public_key, 1, f"node-{i}") for i, keypair in enumerate(KEYS[:3]))

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.primitives.repo_statements import Repos
+from p2pledger.primitives.responses.repos import Repos
 from tests.cluster.test_contracts import BOND, CASH, PATIENCE_S, after
 
 

@@ -49,11 +49,11 @@ from p2pledger.consensus.pos import PosRule, kernel, next_modifier
 from p2pledger.consensus.pow import PowRule
 from p2pledger.consensus.rule import Clock, Rule
 from p2pledger.consensus.standing import DposStanding, PoaStanding, PosStanding, PowStanding, Stake, Standing
-from p2pledger.primitives.blocks import Block, Header, genesis_block
+from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
+from p2pledger.primitives.chain.records import BlockRecord, Record
+from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.records import BlockRecord, Record
-from p2pledger.primitives.validators import Validator, Validators
 
 NETWORK = b"chainnet"
 GENESIS_MS = 1_000

@@ -39,9 +39,9 @@ from p2pledger.consensus.engine import (
 from p2pledger.consensus.orphans import Orphans
 from p2pledger.consensus.poa import poa_proof
 from p2pledger.consensus.standing import PowStanding
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.records import Record
 from tests.consensus.chain_world import (
     BAD_DIGEST,
     CLOCK,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from p2pledger.consensus.engine import BlockRef, Proposal
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from tests.consensus.world import (
     TIMEOUT_MS,
     Message,

@@ -17,8 +17,8 @@ from p2pledger.consensus.chain import ChainEngine
 from p2pledger.consensus.confirmation import Tally
 from p2pledger.consensus.engine import WantBranch
 from p2pledger.consensus.rule import Members
-from p2pledger.primitives.evidence import Evidence, check_evidence
-from p2pledger.primitives.validators import faulty_of, quorum_of
+from p2pledger.primitives.chain.evidence import Evidence, check_evidence
+from p2pledger.primitives.chain.validators import faulty_of, quorum_of
 from tests.consensus.chain_world import NETWORK, ChainWorld, Message, Seat, broken_promise, disagreement
 
 A, B, C, D, E = (bytes([at]) * 32 for at in range(1, 6))

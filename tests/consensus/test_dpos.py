@@ -11,9 +11,9 @@ from p2pledger.consensus.dpos import DposProof, DposRule, commitment_to
 from p2pledger.consensus.engine import BlockRef, Build, Evidence, TimerFired
 from p2pledger.consensus.rule import Turn
 from p2pledger.consensus.standing import DposStanding
+from p2pledger.primitives.chain.evidence import check_evidence
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.evidence import check_evidence
 from tests.consensus.chain_world import (
     CLOCK,
     NETWORK,

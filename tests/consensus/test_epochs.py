@@ -31,10 +31,10 @@ from p2pledger.consensus.engine import (
 )
 from p2pledger.consensus.simplex import Recovered, Simplex
 from p2pledger.consensus.simplex.early import EarlyMessages
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.validators import Validators
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from tests.consensus.world import (
     CAP_MS,
     NETWORK,

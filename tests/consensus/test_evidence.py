@@ -7,10 +7,10 @@ from collections import Counter
 import pytest
 
 from p2pledger.consensus.engine import BlockRef, Evidence, Proposal
-from p2pledger.primitives.evidence import Culprit, EvidenceKind, check_evidence
+from p2pledger.primitives.chain.evidence import Culprit, EvidenceKind, check_evidence
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.validators import Validators
-from p2pledger.primitives.votes import Vote, VoteKind
 from tests.consensus.world import (
     NETWORK,
     Message,

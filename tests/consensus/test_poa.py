@@ -10,10 +10,10 @@ from p2pledger.consensus.engine import BlockRef, Evidence, HeadMoved
 from p2pledger.consensus.poa import PoaRule, poa_proof
 from p2pledger.consensus.promise import Promise
 from p2pledger.consensus.standing import PoaStanding
+from p2pledger.primitives.chain.evidence import check_evidence
+from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.evidence import check_evidence
-from p2pledger.primitives.validators import Validator, Validators
 from tests.consensus.chain_world import (
     CLOCK,
     NETWORK,

@@ -26,7 +26,7 @@ from p2pledger.consensus.engine import (
 )
 from p2pledger.consensus.pow import PowRule, search_prefix, weight_of_target, work_hash
 from p2pledger.consensus.standing import PowStanding
-from p2pledger.primitives.records import VoteRecord
+from p2pledger.primitives.chain.records import VoteRecord
 from tests.consensus.chain_world import (
     DEPTH,
     DRIFT_MS,

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from p2pledger import core
-from p2pledger.primitives.validators import faulty_of, quorum_of
+from p2pledger.primitives.chain.validators import faulty_of, quorum_of
 from tests.consensus.world import TIMEOUT_MS, World, all_ordered, disagreement
 
 SIZES = [*range(1, 41), 100]

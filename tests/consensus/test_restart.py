@@ -9,9 +9,9 @@ from __future__ import annotations
 import pytest
 
 from p2pledger.consensus.engine import BlockRef
+from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, VoteRecord
+from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.records import BlockRecord, CertificateRecord, VoteRecord
-from p2pledger.primitives.votes import VoteKind
 from tests.consensus.world import (
     Message,
     Seat,

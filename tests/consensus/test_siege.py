@@ -20,7 +20,7 @@ from p2pledger.consensus.engine import (
 )
 from p2pledger.consensus.orphans import Orphans
 from p2pledger.consensus.poa import poa_proof
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
 from tests.consensus.chain_world import CLOCK, DEPTH, PoaToy, make_block
 from tests.consensus.test_chain import KEYS, OTHER, PEER, START, Desk, block_on, chain_on, kinds, offences
 

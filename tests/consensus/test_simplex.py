@@ -36,11 +36,11 @@ from p2pledger.consensus.engine import (
     WorkChanged,
 )
 from p2pledger.consensus.simplex import Recovered, Simplex
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, VoteRecord
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.records import BlockRecord, CertificateRecord, VoteRecord
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from tests.consensus.world import (
     CAP_MS,
     NETWORK,

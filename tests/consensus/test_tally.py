@@ -4,10 +4,10 @@ import pytest
 
 from p2pledger.consensus.engine import Evidence, Offence
 from p2pledger.consensus.tally import Tally, certificate_fault
-from p2pledger.primitives.evidence import EvidenceKind
+from p2pledger.primitives.chain.evidence import EvidenceKind
+from p2pledger.primitives.chain.validators import faulty_of, quorum_of
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.validators import faulty_of, quorum_of
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from tests.consensus.world import NETWORK, keypairs_of, make_certificate, make_vote, validators_of
 
 KEYPAIRS = keypairs_of(4)

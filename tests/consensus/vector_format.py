@@ -39,12 +39,12 @@ from p2pledger.consensus.engine import (
     WorkChanged,
 )
 from p2pledger.consensus.simplex import Recovered, Simplex
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
+from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.records import BlockRecord, CertificateRecord, Record, VoteRecord
-from p2pledger.primitives.validators import Validator, Validators
-from p2pledger.primitives.votes import Certificate, Vote
 
 SCHEMA = "p2pledger.simplex-vector/1"
 

@@ -27,11 +27,11 @@ from p2pledger.consensus.engine import (
     VoteArrived,
     WorkChanged,
 )
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.codec import Value, decode, encode
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.validators import Validator, Validators
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from tests.consensus.vector_format import SCHEMA, Json, Player, input_json
 from tests.consensus.world import NETWORK, genesis_of, keypairs_of, make_block
 

@@ -44,12 +44,12 @@ from p2pledger.consensus.engine import (
 )
 from p2pledger.consensus.simplex import Recovered, Simplex
 from p2pledger.core import merkle_root
-from p2pledger.primitives.blocks import Block, Header, genesis_block
+from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
+from p2pledger.primitives.chain.records import Record
+from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.records import Record
-from p2pledger.primitives.validators import Validator, Validators
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 
 NETWORK = b"testnet1"
 TIMEOUT_MS = 1_000

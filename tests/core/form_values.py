@@ -6,7 +6,8 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from p2pledger.primitives.forms import (
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import (
     Blob,
     Choice,
     Field,
@@ -19,7 +20,6 @@ from p2pledger.primitives.forms import (
     Switch,
     Text,
 )
-from p2pledger.primitives.policies import Policy
 
 LETTERS = ("a", "Z", "0", " ", "é", "中", "\U0001f4b0")
 

@@ -22,8 +22,8 @@ from typing import Any
 from p2pledger import _core, _reference
 from p2pledger._reference import MalformedBytes, Proof
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.transactions import OPERATIONS
 from tests.core import builders as b
 from tests.core import form_values
 from tests.core.curve import columns, flags, pool, signed

@@ -19,8 +19,9 @@ import pytest
 
 import p2pledger
 from p2pledger import _reference
+from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransaction
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.forms import (
+from p2pledger.primitives.schema.forms import (
     MOST_DEPTH,
     Choice,
     ListOf,
@@ -31,7 +32,6 @@ from p2pledger.primitives.forms import (
     first_form_of,
     operation_name,
 )
-from p2pledger.primitives.transactions import OPERATIONS, SignedTransaction
 from tests.core import builders as b
 from tests.core import form_values
 from tests.core.fuzz import bent, listed, twisted

@@ -14,12 +14,12 @@ from typing import Annotated, ClassVar
 import pytest
 
 from p2pledger import _reference
-from p2pledger.primitives import fields
+from p2pledger.primitives.chain.transactions import OPERATIONS, Define
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.field_types import Account, Amount, AssetName
-from p2pledger.primitives.forms import Form, ListOf, Operation, Text, since, within
 from p2pledger.primitives.market.parties import RegisterParty
-from p2pledger.primitives.transactions import OPERATIONS, Define
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
+from p2pledger.primitives.schema.forms import Form, ListOf, Operation, Text, since, within
 from tests.core import builders as b
 from tests.core import form_values
 from tests.core.test_forms import NATIVE, later_forms, later_header, later_module, written_files

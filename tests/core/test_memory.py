@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from p2pledger._reference import StateReleased
-from p2pledger.primitives.blocks import sign_batch
+from p2pledger.primitives.chain.blocks import sign_batch
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
-from p2pledger.primitives.transactions import Transfer
 from tests.core import builders as b
 from tests.core.test_execute import GOLD, A, B, C, simple, world
 from tests.ledger.market.market_world import BOND, DAY_MS, LIMITS, account, founded, key

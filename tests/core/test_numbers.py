@@ -9,20 +9,21 @@ from pathlib import Path
 import p2pledger
 from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
-from p2pledger.ledger.market.dealings.commitments import CommitmentRow
-from p2pledger.ledger.market.dealings.credit import UseRow
-from p2pledger.ledger.market.dealings.instructions import (
+from p2pledger.ledger.market.features.netting import cycles
+from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow
+from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
+from p2pledger.ledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
+from p2pledger.ledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     RULES_VERSION,
     Matched,
     Processing,
     Settlement,
 )
-from p2pledger.ledger.market.dealings.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
-from p2pledger.ledger.market.dealings.netting import cycles
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.tables import AccountFlag, AssetFlag, Table
-from p2pledger.primitives.credit_statements import CheckVerdict
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import LimitKind
@@ -31,8 +32,7 @@ from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.transactions import Lock, Release, Transfer
+from p2pledger.primitives.responses.credit import CheckVerdict
 
 HEADER = Path(p2pledger.__file__).parent / "native" / "numbers.h"
 _STATUSES = (*Processing, *Matched, *Settlement)  # pending is 0 in the first and in the last

@@ -16,10 +16,10 @@ import pytest
 from p2pledger import core
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.transition import Outcome
-from p2pledger.primitives.forms import Operation
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.rules import NEWEST_RULES, ActivateRules
-from p2pledger.primitives.transactions import Report, SetValidators
+from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.transactions import Report, SetValidators
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.server import ServerConfig, write_node_directory
 from p2pledger.server.config import INDEX_FOLDER
 from p2pledger.server.index.follower import Follower

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from p2pledger import sync
 from p2pledger.cluster.consortium import Consortium, MemberPlan
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.names import account_named, account_opened
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
 from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.server.index.follower import Follower

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives.history import History
+from p2pledger.primitives.responses.history import History
 from p2pledger.server.index.past import NotKept, Past
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.index import Index, remove_index

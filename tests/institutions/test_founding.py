@@ -9,11 +9,11 @@ from p2pledger.cluster.cards import Card
 from p2pledger.cluster.founding import Founding, agreed
 from p2pledger.cluster.institution import Institution
 from p2pledger.cluster.network_file import NetworkFile
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, asset_id
-from p2pledger.primitives.rules import NEWEST_RULES
-from p2pledger.primitives.transactions import Transaction, Transfer
 from tests.institutions.market import Market, ok, p2pledger
 from tests.network import small_network
 

@@ -21,7 +21,7 @@ from p2pledger.iso20022.example import example
 from p2pledger.iso20022.outgoing import Recipient, status_advice
 from p2pledger.iso20022.schemas import ADVICE, CONFIRMATION, HOLDINGS, faults_of, parse
 from p2pledger.iso20022.settings import SETTINGS_FILE, Settings
-from p2pledger.ledger.market.reading.reasons import MEANINGS
+from p2pledger.ledger.market.features.settlement.reasons import MEANINGS
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_named, account_opened
 from p2pledger.primitives.policies import Policy

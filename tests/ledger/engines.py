@@ -19,14 +19,14 @@ from p2pledger.ledger.elections.dpos import Schedule
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.transition import Outcome, execute_block, execute_block_in_python
-from p2pledger.primitives.blocks import Header, sign_batch
+from p2pledger.primitives.chain.blocks import Header, sign_batch
+from p2pledger.primitives.chain.genesis import Genesis, Money, Stake
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.genesis import Genesis, Money, Stake
 from p2pledger.primitives.hashing import COMMITMENT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.transactions import Operation, Transaction
-from p2pledger.primitives.validators import Validator
 from tests.ledger.small_market import LIMITS, account, genesis, header, key
 
 PRODUCERS = ("node-0", "node-1", "node-2", "node-3")

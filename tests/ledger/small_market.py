@@ -21,16 +21,16 @@ from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.report import movements
 from p2pledger.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.ledger.transition import Outcome, execute_block, execute_block_in_python
-from p2pledger.primitives.blocks import Header, sign_batch
-from p2pledger.primitives.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.blocks import Header, sign_batch
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import AssetKind, account_named, asset_id
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Define, Issue, Operation, Transaction
-from p2pledger.primitives.validators import Validator
 
 NAMES = ("csdc", "ccdc", "bank", "issuer", "alice", "bob", "carol", "dave")
 FUND_KEYS = ("fund-1", "fund-2", "fund-3")

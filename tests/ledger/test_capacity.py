@@ -14,16 +14,16 @@ from p2pledger.ledger.elastic import PERIOD_MS, DecisionRow, Finding, Period, de
 from p2pledger.ledger.parameters_in_force import CapacityTerms, change_parameters, parameters_in_force, settings
 from p2pledger.ledger.queries import parameters_of
 from p2pledger.ledger.rule import Refused
-from p2pledger.primitives.capacity import AttestLatency
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.genesis import Money
+from p2pledger.primitives.chain.transactions import OPERATIONS, Define, Issue, Transaction, Transfer
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.work import COSTS, DEFAULT_WORK, LEAST_BLOCK_WORK, TRANSACTION_WORK, WORK
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.forms import Operation, operation_name
-from p2pledger.primitives.genesis import Money
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.names import AssetKind, account_of_key
-from p2pledger.primitives.transactions import OPERATIONS, Define, Issue, Transaction, Transfer
-from p2pledger.primitives.validators import Validator
-from p2pledger.primitives.work import COSTS, DEFAULT_WORK, LEAST_BLOCK_WORK, TRANSACTION_WORK, WORK
+from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.core import form_values
 from tests.ledger.market.market_world import BOND, DAY_MS, LIMITS, World, account, genesis
 from tests.ledger.small_market import key

@@ -15,9 +15,9 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from p2pledger.ledger.queries import asset_row, check_conservation, holding_of, rows
 from p2pledger.ledger.tables import Holding, Lock, Table
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.transactions import Operation
 from tests.ledger.small_market import BOND, CASH, Market, account, founded, signed
 
 PEOPLE = ("alice", "bob", "carol", "dave")

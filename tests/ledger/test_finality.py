@@ -12,15 +12,15 @@ from p2pledger import core
 from p2pledger.ledger.finality import FinalityProof, Turn, check_finality, turn_of
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.tables import Table, ValidatorsRow, validators_key
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.validators import Validator, Validators
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from tests.primitives.samples import spoiled_bytes
 
 KEYS = sorted(

@@ -16,10 +16,10 @@ from p2pledger.ledger.queries import (
     validators_of,
 )
 from p2pledger.ledger.tables import Account, Party, Register, Table
+from p2pledger.primitives.chain.genesis import Genesis, Money, Stake
+from p2pledger.primitives.chain.genesis import Register as GenesisRegister
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.primitives.genesis import Genesis, Money, Stake
-from p2pledger.primitives.genesis import Register as GenesisRegister
 from p2pledger.primitives.market.lookalikes import skeleton_key
 from p2pledger.primitives.names import account_of_key, stake_id
 from p2pledger.primitives.policies import Policy

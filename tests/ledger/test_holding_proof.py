@@ -13,7 +13,9 @@ from p2pledger.ledger import proofs
 from p2pledger.ledger.finality import FinalityProof
 from p2pledger.ledger.holding_proof import HoldingProof, ProvedHolding, check_holding, owner_in, rows_to_prove
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.transactions import Lock, Transfer
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.hashing import ZERO_HASH
@@ -22,8 +24,6 @@ from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.transactions import Lock, Transfer
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import (
     BOND,

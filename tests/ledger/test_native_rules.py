@@ -4,11 +4,11 @@ import pytest
 
 from p2pledger.ledger.queries import check_native, native_of, stakes_owned_by
 from p2pledger.ledger.tables import Account, Stake, Staked, Table
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.names import stake_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.transactions import Operation
 from tests.ledger.engines import PRODUCERS, Chain, network
 from tests.ledger.small_market import BOND, STRANGER, account, altered, key
 

@@ -17,12 +17,8 @@ from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.queries import account_of, asset_row, check_conservation, holding_of, rows
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Account, Asset, Holding, Lock, Table, holding_key, lock_key
-from p2pledger.primitives import transactions as tx
-from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.names import AssetKind, account_opened, asset_id, isin_is_valid
-from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.reasons import Reason, sentence_of
-from p2pledger.primitives.transactions import (
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.transactions import (
     Define,
     Issue,
     Open,
@@ -32,9 +28,13 @@ from p2pledger.primitives.transactions import (
     SetPolicy,
     Transfer,
 )
-from p2pledger.primitives.transactions import (
+from p2pledger.primitives.chain.transactions import (
     Lock as LockOperation,
 )
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.names import AssetKind, account_opened, asset_id, isin_is_valid
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.reasons import Reason, sentence_of
 from tests.ledger.small_market import (
     BOND,
     BOND_ACROSS,

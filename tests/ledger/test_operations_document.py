@@ -13,11 +13,11 @@ import pytest
 
 from p2pledger.ledger.market.move import GUARDS, SUPPLY_GUARDS
 from p2pledger.ledger.operations import RULES
+from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.forms import Field, Form, ListOf, Operation, Record, Row, Shape, operation_name
-from p2pledger.primitives.forms_text import expected
+from p2pledger.primitives.notation.operations import expected
 from p2pledger.primitives.reasons import REASONS
-from p2pledger.primitives.transactions import OPERATIONS
+from p2pledger.primitives.schema.forms import Field, Form, ListOf, Operation, Record, Row, Shape, operation_name
 from tests.golden import check_golden
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "operations.md"

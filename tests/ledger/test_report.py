@@ -13,8 +13,8 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.report import ReportedMovement, changed_rows, movements
 from p2pledger.ledger.tables import Holding, Table
+from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.transactions import Issue, Lock, Redeem, Release, Transfer
 from tests.ledger.small_market import BOND, CASH, account, batch, founded, signed
 
 ALICE, BOB, CAROL = account("alice"), account("bob"), account("carol")

@@ -7,10 +7,10 @@ import pytest
 from p2pledger.ledger.queries import account_of, check_native, native_of
 from p2pledger.ledger.tables import Account, Issued, Table, engine_key
 from p2pledger.ledger.transition import reward_at
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.names import account_of_key
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
 from tests.ledger.engines import Chain, network
 from tests.ledger.small_market import account, altered, key

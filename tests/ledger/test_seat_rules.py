@@ -9,11 +9,11 @@ from p2pledger.ledger.elections import poa
 from p2pledger.ledger.elections.dpos import Schedule
 from p2pledger.ledger.queries import account_of, native_of
 from p2pledger.ledger.tables import EvidenceRow, Table, evidence_key
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.transactions import SetValidators
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import SetValidators
-from p2pledger.primitives.validators import Validator
 from tests.ledger.engines import PRODUCERS, Chain, network
 from tests.ledger.small_market import account, key
 from tests.ledger.test_engines import seals_against, votes_against

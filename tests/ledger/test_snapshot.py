@@ -7,9 +7,9 @@ import pytest
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.snapshot import MAX_CHUNK_BYTES, Importer, export_chunks, import_chunks
 from p2pledger.ledger.tables import KEY_WIDTHS, Holding, Table, holding_key
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.transactions import Transfer
 from tests.ledger.small_market import BOND_ACROSS, Market, account, copy_into, founded, implementations, signed
 
 

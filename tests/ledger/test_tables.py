@@ -45,10 +45,10 @@ from p2pledger.ledger.tables import (
     replay_key,
     validators_key,
 )
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.validators import Validator
 
 PROTOCOL = Path(__file__).resolve().parents[2] / "docs" / "protocol.md"
 KEY = b"k" * 32

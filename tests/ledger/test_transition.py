@@ -18,11 +18,7 @@ from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Account, Asset, Holding, Native, ReplayRow, Table, holding_key
 from p2pledger.ledger.transition import execute_block, execute_block_in_python, simulate
-from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.market.offers import PlaceOffer
-from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import (
+from p2pledger.primitives.chain.transactions import (
     Define,
     Issue,
     Lock,
@@ -34,6 +30,10 @@ from p2pledger.primitives.transactions import (
     SignedTransaction,
     Transfer,
 )
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.market.offers import PlaceOffer
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.reasons import Reason
 from tests.ledger.small_market import (
     BOND,
     BOND_ACROSS,

@@ -9,8 +9,8 @@ import pytest
 from p2pledger import LightClient
 from p2pledger.api.client import RequestFailed
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.votes import Certificate, vote_message
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError, PeerFault
-from p2pledger.primitives.votes import Certificate, vote_message
 from tests.server.grown import FOUNDER, GENESIS, client_of, grown, started, trade
 from tests.server.liar import flipped, lying
 from tests.server.small_node import BANK, CASH, genesis_of, node_key

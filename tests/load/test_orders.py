@@ -11,9 +11,9 @@ from p2pledger.cluster.opening import (
 )
 from p2pledger.load.orders import OrderDesk
 from p2pledger.load.trades import Trade
+from p2pledger.primitives.chain.transactions import Define, SignedTransaction, Transfer
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.names import AssetKind, asset_id, isin_is_valid
-from p2pledger.primitives.transactions import Define, SignedTransaction, Transfer
 
 CONSORTIUM = Consortium.make(seed=7)
 DESK = OrderDesk(CONSORTIUM, 7)

@@ -6,7 +6,7 @@ from typing import cast
 from p2pledger.api.client import Client, News, Outcome, Progressions, ProgressStatus, Settlements
 from p2pledger.load.generator import Outcome as Final
 from p2pledger.load.session import ClientSession
-from p2pledger.primitives.messages import Settled
+from p2pledger.primitives.chain.messages import Settled
 
 NOBODY = cast("Client", SimpleNamespace(check_loop=lambda: None))
 FIRST, SECOND = Outcome(b"1" * 32, 5, 1_000, 0, 0), Outcome(b"2" * 32, 5, 1_000, 8, 1)

@@ -30,10 +30,9 @@ from p2pledger.network.effects import (
 )
 from p2pledger.network.peer import Peer
 from p2pledger.node.archive import Recovery
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.genesis import Genesis, Member, Money, Register, Stake
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
+from p2pledger.primitives.chain.messages import (
     Answer,
     Follow,
     Message,
@@ -44,10 +43,8 @@ from p2pledger.primitives.messages import (
     Submitted,
     decode_message,
 )
-from p2pledger.primitives.names import account_of_key, asset_id
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.records import (
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
@@ -57,9 +54,12 @@ from p2pledger.primitives.records import (
     Record,
     VoteRecord,
 )
-from p2pledger.primitives.transactions import Define, Issue, Operation, Transaction, Transfer
-from p2pledger.primitives.validators import Validator
-from p2pledger.primitives.votes import VoteKind
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import account_of_key, asset_id
+from p2pledger.primitives.policies import Policy
 
 START_MS = 1_700_000_000_000
 SHARE, CASH = asset_id("DE0005140008@CSDC"), asset_id("CNY@BANK")

@@ -12,7 +12,7 @@ from p2pledger.network.conduct import LIMIT_POINTS, Conduct
 from p2pledger.network.effects import VALIDATOR, Identity
 from p2pledger.network.session import PeerSession
 from p2pledger.network.sync import Sync
-from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import PeerFault
 from tests.network.small_network import NODE_KEYS, genesis_of
 

@@ -26,11 +26,9 @@ from p2pledger.network.effects import (
     SessionOpened,
 )
 from p2pledger.network.peer import Peer
-from p2pledger.primitives.blocks import Block, sign_batch
-from p2pledger.primitives.codec import encode
-from p2pledger.primitives.genesis import Genesis, Money
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.blocks import Block, sign_batch
+from p2pledger.primitives.chain.genesis import Genesis, Money
+from p2pledger.primitives.chain.messages import (
     BatchMessage,
     BlockMessage,
     Branch,
@@ -41,11 +39,13 @@ from p2pledger.primitives.messages import (
     WantBranch,
     decode_message,
 )
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.records import VoteRecord
+from p2pledger.primitives.chain.transactions import Pay, SignedTransaction, Transaction
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.records import VoteRecord
-from p2pledger.primitives.transactions import Pay, SignedTransaction, Transaction
 from tests.network.small_network import (
     ACCOUNTS,
     CLIENT_KEY,

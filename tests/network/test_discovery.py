@@ -12,8 +12,8 @@ import pytest
 from p2pledger.network.addressbook import AddressBook, Endpoint
 from p2pledger.network.discovery import Discovery
 from p2pledger.network.effects import Dial
+from p2pledger.primitives.chain.messages import MAX_ADDRESSES, Addresses
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.messages import MAX_ADDRESSES, Addresses
 
 NOW_MS = 1_000_000_000_000
 MINUTE_MS = 60_000

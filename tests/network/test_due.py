@@ -8,15 +8,15 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.dealings import agenda
-from p2pledger.ledger.market.dealings.offers import OfferRow
+from p2pledger.ledger.market import agenda
+from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.queries import check_conservation, holding_of
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Holding
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.market.offers import PlaceOffer, WithdrawOffer
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.reasons import Reason
 from tests.network.small_network import ACCOUNTS, CASH, SHARE, SmallNetwork, chain_genesis, genesis_of
 

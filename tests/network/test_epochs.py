@@ -6,14 +6,14 @@ import pytest
 
 from p2pledger.ledger.tables import Table
 from p2pledger.network.effects import OBSERVER, VALIDATOR, Identity
+from p2pledger.primitives.chain.messages import VoteMessage
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.records import VoteRecord
+from p2pledger.primitives.chain.transactions import SetValidators, SignedTransaction, approval_message
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import VoteMessage
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.records import VoteRecord
-from p2pledger.primitives.transactions import SetValidators, SignedTransaction, approval_message
-from p2pledger.primitives.validators import Validator
-from p2pledger.primitives.votes import Vote, VoteKind
 from tests.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
 
 EPOCH_BLOCKS = 6

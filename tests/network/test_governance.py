@@ -5,18 +5,18 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.governance.rows import proposal_of
+from p2pledger.ledger.market.features.governance.rows import proposal_of
 from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity, SessionOpened
-from p2pledger.primitives import changes as to
-from p2pledger.primitives.genesis import Member
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.genesis import Member
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import SetPolicy, SignedTransaction
+from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import account_named
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.rules import NEWEST_RULES
-from p2pledger.primitives.transactions import SetPolicy, SignedTransaction
 from tests.ledger.market.governance.council import proposal
 from tests.network.small_network import CLIENT_KEY, MEMBERS, NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
 from tests.network.test_rules import rules_known

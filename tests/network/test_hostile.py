@@ -13,10 +13,8 @@ from p2pledger.network.effects import Effect, Event, Received, Send, SetTimer
 from p2pledger.network.peer import Peer
 from p2pledger.node import node as node_module
 from p2pledger.node.proposals import Proposals
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import (
     BatchMessage,
     Chain,
     ProposalMessage,
@@ -27,10 +25,12 @@ from p2pledger.primitives.messages import (
     WantChain,
     decode_message,
 )
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.votes import Vote, VoteKind
+from p2pledger.primitives.hashing import ZERO_HASH
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import SignedTransaction
-from p2pledger.primitives.votes import Vote, VoteKind
 from tests.network.small_network import CLIENT_SESSION, NODE_KEYS, SmallNetwork, genesis_of
 
 

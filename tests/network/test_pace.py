@@ -11,8 +11,8 @@ import pytest
 from p2pledger.network.effects import Compute, Computed, Disconnect, Received, Send, TimerFired
 from p2pledger.network.sync import SYNC_BLOCKS
 from p2pledger.node import effects as node_effects
-from p2pledger.primitives.messages import BatchMessage, Submit, Submitted, WantBatches, WantChain, decode_message
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.chain.messages import BatchMessage, Submit, Submitted, WantBatches, WantChain, decode_message
+from p2pledger.primitives.chain.parameters import Parameters
 from tests.network.small_network import CLIENT_SESSION, NODE_KEYS, SmallNetwork, genesis_of
 
 INTERVAL_MS = 100

@@ -8,10 +8,17 @@ import pytest
 
 from p2pledger import core
 from p2pledger.network.effects import VALIDATOR, Identity, SessionClosed, SessionOpened
-from p2pledger.primitives.blocks import sign_batch
+from p2pledger.primitives.chain.blocks import sign_batch
+from p2pledger.primitives.chain.messages import (
+    BatchMessage,
+    HavePayloads,
+    Message,
+    Payload,
+    VoteMessage,
+    decode_message,
+)
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import BatchMessage, HavePayloads, Message, Payload, VoteMessage, decode_message
-from p2pledger.primitives.transactions import Transfer
 from tests.network.small_network import ACCOUNTS, NODE_KEYS, SHARE, SmallNetwork, chain_genesis, genesis_of
 
 

@@ -9,10 +9,8 @@ from p2pledger.ledger.proofs import verify
 from p2pledger.ledger.tables import Holding, Table
 from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity, SessionClosed
 from p2pledger.node import mempool
-from p2pledger.primitives.blocks import Block, sign_batch
-from p2pledger.primitives.codec import encode
-from p2pledger.primitives.market.offers import PlaceOffer
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.blocks import Block, sign_batch
+from p2pledger.primitives.chain.messages import (
     BatchMessage,
     Chain,
     Progress,
@@ -24,9 +22,11 @@ from p2pledger.primitives.messages import (
     WantBatches,
     WantChain,
 )
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import SignedTransaction, Transfer
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from tests.network.small_network import (
     ACCOUNTS,
     CASH,

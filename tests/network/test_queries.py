@@ -7,8 +7,8 @@ import pytest
 
 from p2pledger.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.network.queries import answer, heavy_answer
-from p2pledger.primitives.messages import Query
-from p2pledger.primitives.rules import FIRST_RULES
+from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.messages import Query
 from tests.ledger.market.market_world import founded
 from tests.ledger.small_market import key
 

@@ -14,8 +14,7 @@ from hashlib import sha256
 import pytest
 
 from p2pledger.network.relay import HEARTBEAT_MS, Delivery, Outgoing, Relay
-from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.messages import (
     PIECE_BYTES,
     HavePayloads,
     MeshLink,
@@ -29,6 +28,7 @@ from p2pledger.primitives.messages import (
     head_id,
     payload_id,
 )
+from p2pledger.primitives.errors import PeerFault
 
 LATENCY_MS = 10
 

@@ -11,14 +11,14 @@ from p2pledger import core
 from p2pledger.ledger import rules_in_force
 from p2pledger.network.effects import RulesRead
 from p2pledger.node.batches import likely_digest
-from p2pledger.primitives import rules
-from p2pledger.primitives.blocks import Block, sign_batch
+from p2pledger.primitives.chain import activation as rules
+from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.blocks import Block, sign_batch
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.records import BatchRecord
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import NodeStopped
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.records import BatchRecord
-from p2pledger.primitives.rules import NEWEST_RULES, ActivateRules
-from p2pledger.primitives.transactions import SignedTransaction
 from tests.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
 
 EPOCH_BLOCKS = 6

@@ -16,8 +16,8 @@ from p2pledger.network.effects import Received, Send
 from p2pledger.node.batches import BatchPool, HeldBatch, likely_digest
 from p2pledger.node.effects import Compute
 from p2pledger.node.proposals import Proposals
-from p2pledger.primitives.blocks import Block, sign_batch
-from p2pledger.primitives.messages import BlockMessage, Branch, WantBatches
+from p2pledger.primitives.chain.blocks import Block, sign_batch
+from p2pledger.primitives.chain.messages import BlockMessage, Branch, WantBatches
 from tests.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis
 
 

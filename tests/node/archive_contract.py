@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol
 
 from p2pledger.node.archive import Archive, Recovery
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.records import (
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.records import (
     SEAL_KIND,
     BatchRecord,
     FinalRecord,

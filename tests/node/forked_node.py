@@ -16,10 +16,10 @@ from p2pledger.node import heaviest
 from p2pledger.node.effects import Admitted, Compute, Effect, Halt, Log, Persist, Tell, TellFinal
 from p2pledger.node.node import Node
 from p2pledger.node.outbox import NodeEffect
-from p2pledger.primitives.blocks import Block, Header
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.records import BlockRecord
-from p2pledger.primitives.transactions import Define, Issue, Operation, SetFinality, Transaction, Transfer
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import BlockRecord
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation, SetFinality, Transaction, Transfer
 from tests.network.small_network import ACCOUNTS, CLIENT_KEY, NODE_KEYS, SHARE, START_MS, MemoryDisk, chain_genesis
 
 __all__ = ["CLIENT", "ForkedNode"]

@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 
 from p2pledger import core
 from p2pledger.node.batches import BadBatch, BatchPool, HeldBatch, check_batch, likely_digest
-from p2pledger.primitives.blocks import sign_batch
+from p2pledger.primitives.chain.blocks import sign_batch
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.parameters import Parameters
 from tests.network.small_network import NODE_KEYS, SmallNetwork
 
 NETWORK = SmallNetwork()

@@ -13,13 +13,13 @@ from p2pledger.consensus.engine import Broadcast, Offence, Proposal, ProposalArr
 from p2pledger.node import room as room_module
 from p2pledger.node.effects import Admitted, Compute, Halt, Persist, Settle, StreamBatch, WantBatches
 from p2pledger.node.node import Node, NodeEffect
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, Record, VoteRecord
+from p2pledger.primitives.chain.transactions import Define, Transaction
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.records import BatchRecord, BlockRecord, Record, VoteRecord
-from p2pledger.primitives.transactions import Define, Transaction
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from tests.network.small_network import ACCOUNTS, CLIENT_KEY, NODE_KEYS, SHARE, START_MS, MemoryDisk, genesis_of
 
 CLIENT = 5

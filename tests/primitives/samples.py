@@ -9,15 +9,10 @@ from dataclasses import replace
 import msgpack
 
 from p2pledger import core
-from p2pledger.primitives import messages
-from p2pledger.primitives.blocks import Block, Header
-from p2pledger.primitives.codec import Value, encode
-from p2pledger.primitives.genesis import Genesis, Member, Register
-from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, asset_id
-from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import (
+from p2pledger.primitives.chain import messages
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.transactions import (
     Define,
     Issue,
     Lock,
@@ -35,8 +30,13 @@ from p2pledger.primitives.transactions import (
     Transfer,
     Unstake,
 )
-from p2pledger.primitives.validators import Validator, Validators
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.codec import Value, encode
+from p2pledger.primitives.hashing import ZERO_HASH
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.policies import Policy
 
 NETWORK = b"network8"
 KEYS = tuple(Keypair.from_seed(bytes([number + 1]) * 32) for number in range(7))

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.primitives.amounts import smallest_units, units_of, units_or_amount
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.amounts import smallest_units, units_of, units_or_amount
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.primitives.blocks import MAX_BLOCK_BYTES, MAX_PROOF_BYTES, Block, Header, genesis_block, sign_batch
+from p2pledger.primitives.chain.blocks import MAX_BLOCK_BYTES, MAX_PROOF_BYTES, Block, Header, genesis_block, sign_batch
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import ZERO_HASH

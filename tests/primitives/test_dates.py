@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.primitives.dates import DAY_MS, day_of_text, day_text, time_of_text, time_text
+from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text, time_of_text, time_text
 
 EPOCH = date(1970, 1, 1)
 

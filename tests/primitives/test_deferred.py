@@ -13,7 +13,7 @@ import pytest
 
 import p2pledger
 from p2pledger.primitives.deferred import dataclass, defer
-from p2pledger.primitives.forms import Formed
+from p2pledger.primitives.schema.forms import Formed
 
 
 @dataclass(frozen=True, slots=True)

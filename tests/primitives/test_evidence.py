@@ -9,10 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.codec import encode
-from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.evidence import (
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.evidence import (
     MAX_STATEMENT_BYTES,
     Culprit,
     Evidence,
@@ -21,8 +19,10 @@ from p2pledger.primitives.evidence import (
     confirmed_heights,
     sealed_header,
 )
-from p2pledger.primitives.validators import Validators
-from p2pledger.primitives.votes import VoteKind
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import PeerFault
 from tests.primitives import samples
 from tests.primitives.samples import KEYS, NETWORK, SIGNERS, VALIDATORS, spoiled_bytes, spoiled_values
 

@@ -10,12 +10,12 @@ import pytest
 
 from p2pledger._reference.messagepack import Reader
 from p2pledger._reference.values import MalformedBytes
-from p2pledger.primitives import fields
-from p2pledger.primitives import forms as f
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.field_types import Account, Amount, Topic, Weight
-from p2pledger.primitives.forms import (
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema import forms as f
+from p2pledger.primitives.schema.field_types import Account, Amount, Topic, Weight
+from p2pledger.primitives.schema.forms import (
     ASCENDING,
     OPTIONAL,
     Form,

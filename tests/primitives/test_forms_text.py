@@ -9,9 +9,8 @@ from typing import Any
 
 import pytest
 
-from p2pledger.primitives import forms as f
-from p2pledger.primitives import forms_text as t
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import HalfDay, OffsetChange
@@ -19,8 +18,9 @@ from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.parties import SetPermission
 from p2pledger.primitives.names import AssetKind, asset_id
+from p2pledger.primitives.notation import operations as t
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import OPERATIONS
+from p2pledger.primitives.schema import forms as f
 from tests.core import form_values
 from tests.primitives.samples import ALICE, BOB, BOND, CASH, KEYS, POLICY
 

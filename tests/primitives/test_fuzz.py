@@ -11,14 +11,14 @@ import msgpack
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import decode_message
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.messages import decode_message
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import SignedTransaction
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from tests.primitives import samples
 
 

@@ -6,13 +6,22 @@ from dataclasses import replace
 import msgpack
 import pytest
 
+from p2pledger.primitives.chain.genesis import (
+    ENGINES,
+    PROFILES,
+    Genesis,
+    Member,
+    Money,
+    Register,
+    Stake,
+    default_engine,
+)
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
-from p2pledger.primitives.genesis import ENGINES, PROFILES, Genesis, Member, Money, Register, Stake, default_engine
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.names import account_named, account_of_key
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.validators import Validator
 from tests.primitives import samples
 from tests.primitives.samples import KEYS
 

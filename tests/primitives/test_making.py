@@ -7,7 +7,7 @@ from dataclasses import FrozenInstanceError, dataclass, field
 
 import pytest
 
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, Moment
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, Moment
 from p2pledger.ledger.tables import Holding
 from p2pledger.primitives.making import function_that_makes, replace
 from p2pledger.primitives.market.instructions import Origin, SetHold

@@ -2,10 +2,10 @@
 
 import pytest
 
-from p2pledger.primitives import messages
+from p2pledger.primitives.chain import messages
+from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES, Message, decode_message
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.messages import MAX_MESSAGE_BYTES, Message, decode_message
 from tests.primitives import samples
 
 

@@ -4,8 +4,8 @@ from dataclasses import fields
 
 import pytest
 
+from p2pledger.primitives.chain.parameters import MAY_BE_ZERO, Parameters
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.primitives.parameters import MAY_BE_ZERO, Parameters
 
 
 def test_the_defaults_agree() -> None:

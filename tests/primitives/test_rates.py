@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.primitives.rates import BILLION, NO_RATE, rate_text, read_rate
+from p2pledger.primitives.text.rates import BILLION, NO_RATE, rate_text, read_rate
 
 
 @pytest.mark.parametrize(

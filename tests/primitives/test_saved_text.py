@@ -7,7 +7,7 @@ import codecs
 import pytest
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.saved_text import json_of, spoilt, text_of, text_value, toml_of, whole_number
+from p2pledger.primitives.text.saved_text import json_of, spoilt, text_of, text_value, toml_of, whole_number
 
 TEXT = 'name = "Zürich 北京"\nnodes = 3\n\nlast = "Ω"\n'
 WINDOWS = TEXT.replace("\n", "\r\n")

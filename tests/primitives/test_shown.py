@@ -7,10 +7,18 @@ from IPython.core.formatters import HTMLFormatter
 from p2pledger.api.ledger import Holdings
 from p2pledger.api.outcomes import Outcome
 from p2pledger.api.questions import Viewed
-from p2pledger.primitives.answers import BlockAnswer
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.shown import html_of
-from p2pledger.primitives.statements import ActionLine, Actions, BucketLine, Income, IncomeLine, PositionLine, Positions
+from p2pledger.primitives.responses.queries import BlockAnswer
+from p2pledger.primitives.responses.views import (
+    ActionLine,
+    Actions,
+    BucketLine,
+    Income,
+    IncomeLine,
+    PositionLine,
+    Positions,
+)
+from p2pledger.primitives.text.display import html_of
 
 SHOW = HTMLFormatter()
 """Asks an answer for what a notebook shows."""

@@ -7,13 +7,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransaction, Transaction
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import U64_MAX, Value, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import OPERATIONS, SignedTransaction, Transaction
-from p2pledger.primitives.validators import Validator
 from tests.primitives import samples
 from tests.primitives.samples import ALICE, BOB, BOND, CASH, KEYS, NETWORK
 

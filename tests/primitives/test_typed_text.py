@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.primitives.typed_text import plain_number
+from p2pledger.primitives.text.typed_text import plain_number
 
 
 @pytest.mark.parametrize(

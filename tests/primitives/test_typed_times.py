@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from p2pledger.primitives.dates import NO_OFFSET, offset_text, time_of_day_text
-from p2pledger.primitives.typed_text import Say
-from p2pledger.primitives.typed_times import (
+from p2pledger.primitives.text.dates import NO_OFFSET, offset_text, time_of_day_text
+from p2pledger.primitives.text.typed_text import Say
+from p2pledger.primitives.text.typed_times import (
     read_day,
     read_time,
     read_time_of_day,

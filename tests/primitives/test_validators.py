@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from p2pledger.primitives.chain.validators import Validator, Validators, faulty_of, quorum_of
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.hashing import tagged_hash
-from p2pledger.primitives.validators import Validator, Validators, faulty_of, quorum_of
 
 
 def key(number: int) -> bytes:

@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind, vote_message
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.validators import Validator, Validators
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind, vote_message
 from tests.primitives import samples
 from tests.primitives.samples import KEYS, NETWORK, SIGNERS, VALIDATORS
 

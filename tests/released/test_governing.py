@@ -6,7 +6,7 @@ import trio
 from p2pledger.cluster.consortium import load_genesis
 from p2pledger.cluster.local import Cluster
 from p2pledger.load.chain import wait_agreement
-from p2pledger.primitives.rules import NEWEST_RULES
+from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.server.rules_file import RulesProposal
 from tests.released.history import RELEASED
 from tests.released.stored import unpacked

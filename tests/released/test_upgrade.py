@@ -29,8 +29,8 @@ from p2pledger.load.generator import Load, Outcome
 from p2pledger.load.orders import Order, OrderDesk
 from p2pledger.load.readings import holdings_of, look_up, open_world, supply_of
 from p2pledger.load.trades import generated_trades, generated_world
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.rules import NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.server.config import SNAPSHOTS_FOLDER, load_config, write_config
 from p2pledger.server.rules_file import RulesProposal
 from tests.released.history import RELEASED, REPOSITORY, environment_of, program_of

@@ -5,7 +5,7 @@ import io
 
 import pytest
 
-from p2pledger.primitives.dates import time_of_text
+from p2pledger.primitives.text.dates import time_of_text
 from tests.reports.conftest import BOND, CASH, LEI, SHARE, Market
 
 DAY_S = 86_400

@@ -72,11 +72,11 @@ from p2pledger.consensus.engine import (
     WorkChanged,
 )
 from p2pledger.consensus.simplex import Recovered, Simplex
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
+from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.records import BlockRecord, CertificateRecord, Record, VoteRecord
-from p2pledger.primitives.validators import Validator, Validators
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from tests.consensus.world import NETWORK, genesis_of, keypairs_of, make_block
 from tests.scenarios.scenario import ScenarioError
 

@@ -13,11 +13,11 @@ from typing import Any
 import trio
 
 from p2pledger.api.client import Client
-from p2pledger.primitives.genesis import Member
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.chain.genesis import Member
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Issue, Operation, SetValidators, approval_message
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import Issue, Operation, SetValidators, approval_message
-from p2pledger.primitives.validators import Validator
 from p2pledger.server import serve
 from p2pledger.server.config import PeerAddress, ServerConfig, load_config, write_config
 from p2pledger.server.running import RunningServer

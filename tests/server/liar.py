@@ -7,7 +7,7 @@ from typing import Any
 from p2pledger.network.effects import Effect, Event, Received
 from p2pledger.network.peer import Peer
 from p2pledger.network.session import PeerSession
-from p2pledger.primitives.messages import Answer, Message, Query, decode_message
+from p2pledger.primitives.chain.messages import Answer, Message, Query, decode_message
 from p2pledger.server.running import MakePeer
 
 

@@ -6,9 +6,8 @@ from pathlib import Path
 import pytest
 
 from p2pledger import core
-from p2pledger.primitives.blocks import Block, Header
-from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.records import (
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
@@ -17,7 +16,8 @@ from p2pledger.primitives.records import (
     ReceiptsRecord,
     Record,
 )
-from p2pledger.primitives.votes import VoteKind
+from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.server.archive import StoreArchive, recovery_of
 from p2pledger.storage.store import Store
 

@@ -6,12 +6,12 @@ import pytest
 
 from p2pledger.network.effects import Received
 from p2pledger.node.retention import Retention
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.messages import VoteMessage, decode_message
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.records import ForgetRecord
-from p2pledger.primitives.transactions import Transfer
-from p2pledger.primitives.votes import Vote, VoteKind
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import VoteMessage, decode_message
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.records import ForgetRecord
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.server.retention import RetainingArchive
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.store import Store

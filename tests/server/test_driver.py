@@ -29,8 +29,8 @@ from p2pledger.network.effects import (
     Started,
     TimerFired,
 )
+from p2pledger.primitives.chain.records import LAZY_MS, FinalRecord, Record, VoteRecord
 from p2pledger.primitives.errors import NodeStopped
-from p2pledger.primitives.records import LAZY_MS, FinalRecord, Record, VoteRecord
 from p2pledger.server.clock import Clock
 from p2pledger.server.driver import Driver, Steps
 

@@ -9,11 +9,11 @@ import trio
 import trio.lowlevel
 
 from p2pledger.api.client import Client
-from p2pledger.primitives.genesis import Genesis, Stake
-from p2pledger.primitives.messages import ProgressStatus
+from p2pledger.primitives.chain.genesis import Genesis, Stake
+from p2pledger.primitives.chain.messages import ProgressStatus
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.names import account_of_key
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.transactions import Issue
 from p2pledger.server.serve import RunningServer
 from tests.server.small_node import (
     BANK,

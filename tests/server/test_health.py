@@ -4,7 +4,7 @@ from pathlib import Path
 
 from trio.testing import MockClock
 
-from p2pledger.primitives.transactions import Transfer
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.server.config import ServerConfig
 from p2pledger.server.health import Monitor
 from tests.network.small_network import ACCOUNTS, CASH, SmallNetwork

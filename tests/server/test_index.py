@@ -16,10 +16,10 @@ from p2pledger.api.client import CannotConnect, ConnectionLost, RequestFailed
 from p2pledger.api.index import index_of
 from p2pledger.api.questions import Questions, Viewed
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives.answers import Reply
-from p2pledger.primitives.history import Position
-from p2pledger.primitives.statements import pack
-from p2pledger.primitives.transactions import Issue
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.responses.history import Position
+from p2pledger.primitives.responses.queries import Reply
+from p2pledger.primitives.responses.views import pack
 from p2pledger.server.config import INDEX_FOLDER
 from p2pledger.server.index.follower import Follower
 from p2pledger.server.index.past import NotKept, Past

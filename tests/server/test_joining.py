@@ -6,9 +6,9 @@ from pathlib import Path
 
 import trio
 
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.transactions import SetValidators, approval_message
-from p2pledger.primitives.validators import Validator
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import SetValidators, approval_message
+from p2pledger.primitives.chain.validators import Validator
 from tests.server.small_node import (
     PATIENCE_S,
     connect,

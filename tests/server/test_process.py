@@ -14,10 +14,10 @@ import pytest
 import trio
 
 from p2pledger.api.client import Client
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.transactions import Define
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.transactions import Define
 from p2pledger.server import load_config
 from tests.server.small_node import (
     BANK,

@@ -34,12 +34,12 @@ from p2pledger.network.effects import (
     Started,
 )
 from p2pledger.network.peer import Peer
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import BatchMessage, Chain
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError
-from p2pledger.primitives.messages import BatchMessage, Chain
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.storage_answers import Pruned
-from p2pledger.primitives.votes import Certificate, VoteKind, vote_message
+from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.server import ServerConfig, serve
 from p2pledger.server.anchor import final_block
 from p2pledger.server.archive import recovery_of

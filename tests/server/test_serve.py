@@ -11,16 +11,16 @@ import pytest
 import trio
 
 from p2pledger.api.client import RequestFailed
-from p2pledger.ledger.market.reading import views
+from p2pledger.ledger.market.overview import views
 from p2pledger.network import queries
 from p2pledger.network.effects import Effect, Event, Halt, Identity, Started
 from p2pledger.network.peer import Peer
 from p2pledger.node.archive import Archive, Recovery
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import InvalidInput, NodeStopped
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.transactions import Issue
 from p2pledger.server import ServerConfig, serve
 from p2pledger.server.serve import PeerFace, RunningServer
 from tests.server.small_node import (

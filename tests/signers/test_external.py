@@ -16,9 +16,9 @@ from p2pledger.network.effects import CLIENT, VALIDATOR
 from p2pledger.network.handshake import LocalEnd
 from p2pledger.network.transport import Sessions
 from p2pledger.network.transport.opening import connect, open_session
+from p2pledger.primitives.chain.transactions import Pay, Transaction, Transfer
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError, SignerFailed
 from p2pledger.primitives.market.drafts import SignDraft
-from p2pledger.primitives.transactions import Pay, Transaction, Transfer
 from p2pledger.signers.external import ExternalSigner
 
 KEY = development_keypair(1, "member", "alice")

@@ -37,10 +37,10 @@ from p2pledger.consensus.engine import (
     WorkChanged,
 )
 from p2pledger.consensus.simplex import Recovered, Simplex
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.records import Record, VoteRecord
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.records import Record, VoteRecord
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 from p2pledger.sim.model import Model, Step, block_name
 from tests.consensus.world import (
     CAP_MS,

@@ -15,21 +15,21 @@ import pytest
 
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elastic import PERIOD_MS
-from p2pledger.ledger.market.reading.views import view
+from p2pledger.ledger.market.overview.views import view
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.network.effects import Compute, Effect, Event
 from p2pledger.network.peer import Peer
 from p2pledger.node import attester, intake, proposals
 from p2pledger.node.node import Node
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.capacity import MOST_LATENCY_MS, AttestLatency, Capacity
-from p2pledger.primitives.changes import SetParameter
-from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.capacity import MOST_LATENCY_MS, AttestLatency, Capacity
+from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import account_named, account_of_key
-from p2pledger.primitives.statements import unpack
-from p2pledger.primitives.transactions import Transaction, Transfer
+from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.sim.checkers.agreement import check_agreement
 from p2pledger.sim.checkers.finality import check_finality
 from p2pledger.sim.clients import Client

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.node.archive import Recovery
-from p2pledger.primitives.records import Record, VoteRecord
+from p2pledger.primitives.chain.records import Record, VoteRecord
 from p2pledger.sim.disk import Disk
 from tests.node.archive_contract import check_alike, check_archive
 from tests.storage.test_archive import StoreKeeper

@@ -9,7 +9,7 @@ import pytest
 from p2pledger.ledger.elections import dpos
 from p2pledger.ledger.elections.dpos import Delegate
 from p2pledger.ledger.tables import Staked, Table
-from p2pledger.primitives.parameters import Parameters
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.sim.checkers.elections import Delegation, View
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.primitives.genesis import ENGINES
+from p2pledger.primitives.chain.genesis import ENGINES
 from p2pledger.sim.engines import EngineRun, recount, run_engine, trades
 
 

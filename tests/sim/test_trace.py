@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import io
 
+from p2pledger.primitives.chain.messages import Status, VoteMessage
+from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.messages import Status, VoteMessage
-from p2pledger.primitives.votes import Vote, VoteKind
 from p2pledger.sim.trace import Trace
 
 

@@ -19,7 +19,7 @@ from p2pledger.network.effects import (
     Started,
     TimerFired,
 )
-from p2pledger.primitives.records import LAZY_MS, BatchRecord, VoteRecord
+from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord, VoteRecord
 from p2pledger.sim.evidence import QueuePeak
 from p2pledger.sim.links import Cut
 from tests.sim.small_world import Puppet, SmallWorld

@@ -8,7 +8,7 @@ from itertools import count
 from pathlib import Path
 
 from p2pledger.node.archive import Recovery
-from p2pledger.primitives.records import Record
+from p2pledger.primitives.chain.records import Record
 from p2pledger.server.archive import StoreArchive, recovery_of
 from tests.node.archive_contract import check_archive
 from tests.storage.power_cut import Arrived, Disk, traced

@@ -19,9 +19,16 @@ from p2pledger.ledger.history import first_history, history_of
 from p2pledger.ledger.tables import Holding, Table, holding_key
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.forms import reader_of
-from p2pledger.primitives.history import ENTRY_KINDS, DealingEntry, DealingKind, History, MovementEntry, OutcomeLine
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.history import (
+    ENTRY_KINDS,
+    DealingEntry,
+    DealingKind,
+    History,
+    MovementEntry,
+    OutcomeLine,
+)
+from p2pledger.primitives.schema.forms import reader_of
 from p2pledger.storage.errors import DirectoryInUse, StorageFailed
 from p2pledger.storage.index import Index
 from p2pledger.storage.index_reader import IndexReader

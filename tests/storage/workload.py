@@ -15,9 +15,8 @@ from hashlib import sha256
 from pathlib import Path
 
 from p2pledger import core
-from p2pledger.primitives.blocks import Block, Header
-from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.records import (
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
@@ -27,6 +26,7 @@ from p2pledger.primitives.records import (
     Record,
     VoteRecord,
 )
+from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.storage import database
 from p2pledger.storage.files import remove_durably, write_durably
 from p2pledger.storage.index import Index

@@ -10,8 +10,8 @@ from typing import Any, Final
 from p2pledger.bench.settling import Plan
 from p2pledger.cluster.development import measured_difficulty
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.parameters import BATCH_OVERHEAD_BYTES
 
 __all__ = ["DEFAULT_SIZES", "FOUR_REGIONS", "Settings", "interval_parameters", "pace_parameters", "sized"]
 

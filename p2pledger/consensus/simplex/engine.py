@@ -45,14 +45,14 @@ from p2pledger.consensus.simplex.recovered import Recovered
 from p2pledger.consensus.simplex.rounds import Round, Rounds, Views
 from p2pledger.consensus.simplex.tree import Tree
 from p2pledger.consensus.tally import certificate_fault, valid_votes
-from p2pledger.primitives.blocks import Block, Header
+from p2pledger.primitives.chain.activation import may_exist
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.records import CertificateRecord, Record, VoteRecord
+from p2pledger.primitives.chain.validators import Validators, faulty_of
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.records import CertificateRecord, Record, VoteRecord
-from p2pledger.primitives.rules import may_exist
-from p2pledger.primitives.validators import Validators, faulty_of
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
 
 __all__ = ["Simplex"]
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from p2pledger.consensus.engine import BlockRef
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.records import BlockRecord, CertificateRecord, Record, VoteRecord
-from p2pledger.primitives.votes import Certificate, Vote
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
+from p2pledger.primitives.chain.votes import Certificate, Vote
 
 __all__ = ["Recovered"]
 

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 
 from p2pledger.consensus.engine import Proposal
 from p2pledger.consensus.tally import Tally
-from p2pledger.primitives.validators import Validators
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 
 __all__ = ["Round", "Rounds"]
 

@@ -10,9 +10,9 @@ from collections.abc import Container, Iterable
 from dataclasses import dataclass
 
 from p2pledger.consensus.engine import BlockRef
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.records import BlockRecord
-from p2pledger.primitives.votes import Certificate
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.records import BlockRecord
+from p2pledger.primitives.chain.votes import Certificate
 
 __all__ = ["Link", "Tree"]
 

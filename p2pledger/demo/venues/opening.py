@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from p2pledger.cluster.consortium import MemberPlan
 from p2pledger.demo.venues import plan
 from p2pledger.demo.venues.plan import MONEY, SHARE, Way
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation
 from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.fails import AuthorisePenalties, Categorised, SetFailRules
@@ -17,7 +18,6 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import AssetKind, account_named
-from p2pledger.primitives.transactions import Define, Issue, Operation
 from p2pledger.reports.liquidity import Position, funding_for
 
 __all__ = ["BANK", "DEPOSITORY", "MEMBERS", "Act", "holdings", "stages"]

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from p2pledger.api.client import Client
 from p2pledger.demo.venues import opening, plan
 from p2pledger.demo.venues.plan import MONEY, Way
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, Settlement
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement
 from p2pledger.primitives.names import asset_text
 from p2pledger.reports.liquidity import Credit, Ended, Figures, Trade, figures_of, nets_of
 

@@ -26,7 +26,7 @@ from p2pledger.demo.venues.results import Failures, Sent, result_of
 from p2pledger.ledger.market.holdings.due import DueItem
 from p2pledger.ledger.tables import Table
 from p2pledger.load.chain import wait_agreement
-from p2pledger.primitives.dates import DAY_MS
+from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
@@ -34,7 +34,7 @@ from p2pledger.primitives.market.instructions import Instruct, Origin, Settle
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.names import account_named, asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Operation, Transfer
+from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.reports.liquidity import Figures, Trade
 
 __all__ = ["Report", "played"]

@@ -11,8 +11,8 @@ from __future__ import annotations
 from p2pledger import core
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elections import dpos, pos, pow
-from p2pledger.primitives.blocks import Header
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.genesis import Genesis
 
 __all__ = ["found", "open_block"]
 

@@ -55,12 +55,12 @@ from p2pledger import core
 from p2pledger.ledger.books import Readable, is_reported, read_row
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.tables import Staked, Table, engine_key
-from p2pledger.primitives.blocks import MAX_PROOF_BYTES, Header
+from p2pledger.primitives.chain.blocks import MAX_PROOF_BYTES, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.hashing import COMMITMENT_TAG, SEED_TAG, tagged_hash
-from p2pledger.primitives.parameters import Parameters
 
 __all__ = ["Delegate", "Schedule", "found", "last_epoch", "open_block", "replaceable", "shuffled", "suspended"]
 

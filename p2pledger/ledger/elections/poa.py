@@ -7,7 +7,7 @@ Those who are left are never none: were all of them on record, the network would
 from __future__ import annotations
 
 from p2pledger.ledger.books import Readable, is_reported, validators_in_force
-from p2pledger.primitives.validators import Validators
+from p2pledger.primitives.chain.validators import Validators
 
 __all__ = ["authorities"]
 

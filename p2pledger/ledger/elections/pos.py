@@ -33,12 +33,12 @@ from p2pledger.ledger.books import Readable, read_row
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elections.lwma import next_difficulty
 from p2pledger.ledger.tables import Stake, Staked, Table, engine_key
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, tagged_hash
-from p2pledger.primitives.parameters import Parameters
 
 __all__ = [
     "SLOTS_PER_BLOCK",

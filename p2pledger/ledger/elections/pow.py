@@ -22,10 +22,10 @@ from p2pledger.ledger.books import Readable, read_row
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elections.lwma import next_difficulty
 from p2pledger.ledger.tables import Table, engine_key
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.codec import U64_MAX, encode
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.parameters import Parameters
 
 __all__ = ["difficulty_of_next", "found", "next_target", "open_block", "target_of"]
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.actions import ACTION_OPERATIONS
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS
 from p2pledger.primitives.market.contracts import CONTRACT_OPERATIONS
@@ -23,6 +22,7 @@ from p2pledger.primitives.market.orders import ORDER_OPERATIONS
 from p2pledger.primitives.market.parties import PARTY_OPERATIONS
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["MARKET_OPERATIONS"]
 

@@ -1,6 +1,6 @@
 """Corporate actions: what an instrument pays to those who hold it, announced, paid in, and paid out by the ledger.
 
-Rules: ``ledger/market/dealings/servicing.py``; codes and forms: docs/operations.md.
+Rules: ``corporate_actions/servicing.py``; codes and forms: docs/operations.md.
 """
 
 from __future__ import annotations
@@ -9,10 +9,10 @@ from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
-from p2pledger.primitives.forms import Operation, within
 from p2pledger.primitives.names import object_id
-from p2pledger.primitives.rates import NO_RATE
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
+from p2pledger.primitives.schema.forms import Operation, within
+from p2pledger.primitives.text.rates import NO_RATE
 
 __all__ = [
     "ACTION_OPERATIONS",

@@ -10,11 +10,11 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger.primitives import fields
-from p2pledger.primitives.dates import NO_OFFSET
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Day, TimeMs, TimeOfDay, UtcOffset, Weekday
-from p2pledger.primitives.forms import ASCENDING, Formed, Operation, beyond, since, within
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.field_types import Account, Day, TimeMs, TimeOfDay, UtcOffset, Weekday
+from p2pledger.primitives.schema.forms import ASCENDING, Formed, Operation, beyond, since, within
+from p2pledger.primitives.text.dates import NO_OFFSET
 
 __all__ = [
     "AS_ON_OTHER_DAYS",

@@ -1,6 +1,6 @@
 """Contracts on the ledger: what two parties agree on, what secures it, and the rates and prices that it is told.
 
-Rules: ``ledger/market/dealings/contract_rules.py``; codes and forms: docs/operations.md. What the terms of a contract
+Rules: ``contracts/rules.py``; codes and forms: docs/operations.md. What the terms of a contract
 are, and what follows from them, is in ``p2pledger/contracts``.
 """
 
@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
-from p2pledger.primitives.forms import Formed, Operation, within
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
+from p2pledger.primitives.schema.forms import Formed, Operation, within
 
 __all__ = [
     "CONTRACT_OPERATIONS",

@@ -1,6 +1,6 @@
 """Credit before the trade: limits that trades use, and units that are set aside for a venue.
 
-Rules: ``ledger/market/dealings/credit_rules.py``; the manual: docs/credit.md.
+Rules: ``credit/rules.py``; the manual: docs/credit.md.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName
-from p2pledger.primitives.forms import Operation, within
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
+from p2pledger.primitives.schema.forms import Operation, within
 
 __all__ = ["CREDIT_OPERATIONS", "CommitUnits", "EndLimit", "LimitKind", "ReleaseUnits", "ReserveUnits", "SetLimit"]
 

@@ -1,6 +1,6 @@
 """Drafts on the ledger: operations that wait until each account has signed, or until a deadline.
 
-Rules: ``ledger/market/dealings/drafts.py``; the manual: docs/keys.md.
+Rules: ``drafts/rules.py``; the manual: docs/keys.md.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Reference, Salt, TimeMs
-from p2pledger.primitives.forms import Blob, Operation, within
 from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
+from p2pledger.primitives.schema.field_types import Account, Reference, Salt, TimeMs
+from p2pledger.primitives.schema.forms import Blob, Operation, within
 
 __all__ = [
     "DRAFT_OPERATIONS",

@@ -1,17 +1,17 @@
 """Operations of escrow: units set aside for a beneficiary, who gets them when all conditions are met.
 
-Rules: ``ledger/market/dealings/escrow.py``; codes and forms: docs/operations.md.
+Rules: ``escrow/rules.py``; codes and forms: docs/operations.md.
 """
 
 from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger.primitives import fields
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
-from p2pledger.primitives.forms import ASCENDING, OPTIONAL, Operation, within
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within
 
 __all__ = ["ESCROW_OPERATIONS", "FulfilEscrow", "OpenEscrow", "ReturnEscrow"]
 

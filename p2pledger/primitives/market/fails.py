@@ -1,6 +1,6 @@
 """Operations about trades that are late or settle in pieces: penalties, partial settlement, block allocation.
 
-Rules: ``ledger/market/dealings/fails/rules.py``; codes and forms: docs/operations.md; the manual: docs/fails.md.
+Rules: ``fails/rules.py``; codes and forms: docs/operations.md; the manual: docs/fails.md.
 """
 
 from __future__ import annotations
@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Rate, Reference
-from p2pledger.primitives.forms import OPTIONAL, Formed, Operation, within
 from p2pledger.primitives.names import object_id
-from p2pledger.primitives.rates import NO_RATE, read_rate
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Rate, Reference
+from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.text.rates import NO_RATE, read_rate
 
 __all__ = [
     "EU_2017_389",

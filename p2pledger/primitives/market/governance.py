@@ -1,19 +1,19 @@
 """Operations of governance: proposals, votes and decrees, and how customers leave an expelled custodian.
 
-What a proposal can change stands in ``primitives/changes.py``; the rules are in ``ledger/market/governance/``.
+What a proposal can change stands in ``changes.py``; the rules are in ``ledger/market/governance/``.
 """
 
 from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger.primitives import fields
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, AssetName, Reference, Salt
-from p2pledger.primitives.forms import OPTIONAL, Formed, Operation, within
 from p2pledger.primitives.hashing import PROPOSAL_TAG, tagged_hash
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.field_types import Account, AssetName, Reference, Salt
+from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
 
 __all__ = [
     "GOVERNANCE_OPERATIONS",

@@ -14,10 +14,10 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt
-from p2pledger.primitives.forms import OPTIONAL, Formed, Operation, counted, within
 from p2pledger.primitives.hashing import LEGS_TAG, tagged_hash
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt
+from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, counted, within
 
 __all__ = [
     "INSTRUCTION_OPERATIONS",

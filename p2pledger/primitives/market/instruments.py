@@ -1,7 +1,7 @@
 """Operations of instruments: what one is, whether it is active, where it trades, and who may hold it.
 
 An asset becomes an *instrument* when its depository describes it. Rules, in ``ledger/market/conditions/``:
-``listing.py`` and ``holders.py``; codes and forms: docs/operations.md.
+``instruments/listing.py`` and ``holders.py``; codes and forms: docs/operations.md.
 """
 
 from __future__ import annotations
@@ -10,10 +10,10 @@ import re
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger.primitives import fields
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Country, Day, TimeMs, Topic
-from p2pledger.primitives.forms import ASCENDING, Operation, within, zero_is
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Country, Day, TimeMs, Topic
+from p2pledger.primitives.schema.forms import ASCENDING, Operation, within, zero_is
 
 __all__ = [
     "INSTRUMENT_OPERATIONS",

@@ -1,6 +1,6 @@
 """Operations between registers: standing links, crossings, and the reconciliation of mirrors.
 
-Rules, in ``ledger/market/``: ``dealings/links.py`` and ``conditions/mirrors.py``; codes and forms: docs/operations.md.
+Rules, in ``ledger/market/``: ``links/rules.py`` and ``instruments/mirrors.py``; codes and forms: docs/operations.md.
 """
 
 from __future__ import annotations
@@ -8,7 +8,8 @@ from __future__ import annotations
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import (
+from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.field_types import (
     Account,
     Amount,
     AssetName,
@@ -19,8 +20,7 @@ from p2pledger.primitives.field_types import (
     Salt,
     TimeMs,
 )
-from p2pledger.primitives.forms import Operation, counted, zero_is
-from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.forms import Operation, counted, zero_is
 
 __all__ = ["LINK_OPERATIONS", "AgreeLink", "Cross", "EndLink", "Reconcile"]
 

@@ -1,7 +1,7 @@
 """Operations of money: who may make it, what stands behind it, and how it reaches the customer of another bank.
 
 *Base money* is the central bank's own. *Bank money* is a promise of one bank and an asset of its own: ``CNY@ICBC`` and
-``CNY@CCB`` are two. Rules, in ``ledger/market/``: ``conditions/money.py`` and ``dealings/payments.py``; codes and
+``CNY@CCB`` are two. Rules, in ``ledger/market/``: ``conditions/money.py`` and ``payments/rules.py``; codes and
 forms: docs/operations.md.
 """
 
@@ -11,9 +11,9 @@ from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
-from p2pledger.primitives.forms import OPTIONAL, Operation, since, within
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
 
 __all__ = [
     "MONEY_OPERATIONS",

@@ -9,9 +9,9 @@ from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, TimeOfDay
-from p2pledger.primitives.forms import ASCENDING, OPTIONAL, Operation, counted, within
 from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, TimeOfDay
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, counted, within
 
 __all__ = [
     "NETTING_OPERATIONS",

@@ -6,9 +6,9 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Reference, Salt, TimeMs
-from p2pledger.primitives.forms import OPTIONAL, Operation, within
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Reference, Salt, TimeMs
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, within
 
 __all__ = ["OFFER_OPERATIONS", "PlaceOffer", "TakeOffer", "WithdrawOffer"]
 

@@ -1,6 +1,6 @@
 """Operations of authority: an order over holdings, and the appeal of whom it concerns.
 
-Rules: ``ledger/market/dealings/order_rules.py``; codes and forms: docs/operations.md; what each power does to units in
+Rules: ``orders/rules.py``; codes and forms: docs/operations.md; what each power does to units in
 each bucket: docs/orders.md.
 
 A moment named ``until`` or ``expires`` is the last at which something holds; 0 is without end.
@@ -12,10 +12,10 @@ from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
-from p2pledger.primitives.forms import OPTIONAL, Operation, up_to, within, zero_is
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, up_to, within, zero_is
 
 __all__ = ["ORDER_OPERATIONS", "Appeal", "Order", "Power"]
 

@@ -2,8 +2,8 @@
 
 A *party* is an account that has a name and roles. It owns further accounts, which a custodian keeps for it. Permissions
 narrow what roles may do; claims say what is known about a party, by issuers whom the network trusts. Rules, in
-``ledger/market/conditions/``: ``registration.py``, ``omnibus.py``, ``permissions.py`` and ``claims.py``; codes and
-forms: docs/operations.md.
+``ledger/market/conditions/``: ``parties/registration.py``, ``omnibus.py``, ``permissions.py`` and ``claims.py``; codes
+and forms: docs/operations.md.
 
 Moments named ``until_ms`` are the last at which something holds; 0 is without end.
 """
@@ -14,9 +14,9 @@ import re
 from enum import IntEnum, StrEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
-from p2pledger.primitives import fields
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import (
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.field_types import (
     Account,
     Amount,
     AssetName,
@@ -26,7 +26,7 @@ from p2pledger.primitives.field_types import (
     TimeMs,
     Topic,
 )
-from p2pledger.primitives.forms import ASCENDING, OPTIONAL, Operation, beyond, counted, within, zero_is
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, beyond, counted, within, zero_is
 
 __all__ = [
     "PARTY_OPERATIONS",

@@ -1,6 +1,6 @@
 """Key recovery: guardians or two regulators give an account new keys, after a time lock.
 
-Rules: ``ledger/market/dealings/recovery.py``; the manual: docs/keys.md.
+Rules: ``recovery/rules.py``; the manual: docs/keys.md.
 """
 
 from __future__ import annotations
@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Digest
-from p2pledger.primitives.forms import ASCENDING, Operation, within
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.field_types import Account, Digest
+from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
 
 __all__ = ["RECOVERY_OPERATIONS", "CancelRecovery", "OrderRecovery", "SetRecovery", "StartRecovery"]
 

@@ -10,13 +10,13 @@ import hashlib
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
-from p2pledger.primitives import fields
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
-from p2pledger.primitives.forms import ASCENDING, OPTIONAL, Formed, Operation, within, zero_is
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.names import object_id
-from p2pledger.primitives.rates import BILLION, NO_RATE
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Formed, Operation, within, zero_is
+from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = [
     "REPO_OPERATIONS",

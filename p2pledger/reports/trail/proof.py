@@ -35,11 +35,11 @@ from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.transactions import SignedTransaction
-from p2pledger.primitives.votes import Certificate, VoteKind
 from p2pledger.reports.trail.replay import Replayed, evidence_of, replay
 from p2pledger.reports.trail.steps import Evidence, Executed, Step, Witness, step_of
 from p2pledger.reports.trail.subject import BOOKKEEPING, KINDS, Subject, subject_of

@@ -12,16 +12,16 @@ from dataclasses import dataclass
 from p2pledger import core
 from p2pledger.ledger.books import Books, Written
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.market.dealings.instructions import InstructionRow
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow
+from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.instructions import concerns
 from p2pledger.ledger.market.reading.readers import TABLES, Tells
 from p2pledger.ledger.report import changed_rows, told
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.network import contents
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.reports.blocks import block_at
 from p2pledger.reports.trail.steps import Evidence, Executed, Step, Witness, step_of
 from p2pledger.reports.trail.subject import BOOKKEEPING, OF_INSTRUCTIONS, Subject

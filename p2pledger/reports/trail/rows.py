@@ -11,11 +11,11 @@ from typing import Any, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
-from p2pledger.ledger.market.dealings.instructions import Moment
+from p2pledger.ledger.market.features.settlement.rows import Moment
 from p2pledger.ledger.tables import Account, Asset, Holding, PartRow, Table, TableRow
-from p2pledger.primitives.dates import day_text, time_text
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.shown import plain_of
+from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.primitives.text.display import plain_of
 from p2pledger.reports.names import amount_of
 
 __all__ = ["Change", "FieldChange", "account_text", "change_of"]

@@ -12,14 +12,14 @@ from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.field_texts import Names
-from p2pledger.primitives.forms import operation_name
-from p2pledger.primitives.forms_text import operation_plain
 from p2pledger.primitives.market.drafts import ExecuteDraft
+from p2pledger.primitives.notation.operations import operation_plain
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.transactions import SignedTransaction
+from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.reports.trail.rows import Change, account_text, change_of
 
 __all__ = ["Action", "Authority", "Evidence", "Executed", "Step", "Witness", "step_of"]

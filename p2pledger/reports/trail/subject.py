@@ -10,14 +10,14 @@ from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, legs_of, principal_of
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of
+from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.instructions import concerns
 from p2pledger.ledger.tables import Asset, Party, Table, holding_key
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.field_words import meant
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.shown import plain_of
+from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.text.display import plain_of
 from p2pledger.reports.names import find_assets, find_party
 from p2pledger.reports.successors import successors_of
 from p2pledger.reports.trail.rows import account_text

@@ -19,11 +19,11 @@ from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.history import first_history, history_of
 from p2pledger.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.ledger.transition import Outcome, execute_block
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.history import History
-from p2pledger.primitives.parameters import limits_of
+from p2pledger.primitives.responses.history import History
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, ServerConfig
 from p2pledger.storage.errors import SnapshotFailed
 from p2pledger.storage.finals import Finals

@@ -14,18 +14,18 @@ from p2pledger.ledger.books import Readable
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.finality import Turn
 from p2pledger.ledger.genesis_state import genesis_state
-from p2pledger.ledger.market.reading import views
+from p2pledger.ledger.market.overview import views
 from p2pledger.ledger.market.reading.days import calendar_of, close_of
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.rules_in_force import rules_after
 from p2pledger.ledger.snapshot import import_chunks
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Value
-from p2pledger.primitives.dates import day_of_text
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.history import Moment
-from p2pledger.primitives.storage_answers import Pruned
+from p2pledger.primitives.responses.history import Moment
+from p2pledger.primitives.responses.storage import Pruned
+from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
 from p2pledger.storage.finals import Finals
 from p2pledger.storage.index_reader import IndexReader
@@ -153,7 +153,7 @@ class Past:
     def view(
         self, name: str, arguments: tuple[Value, ...], *, height: int, key: bytes = _NO_KEY, session: str = ""
     ) -> bytes:
-        """The bytes of the statement of a view (``reading/views.py``) about the state after the block of a height.
+        """The bytes of the statement of a view (``overview/views.py``) about the state after the block of a height.
 
         NotKept; NoView and PeerFault as views raise them.
         """

@@ -25,12 +25,12 @@ from p2pledger.ledger.market.reading.readers import NotEntitled
 from p2pledger.network.admission import Admission
 from p2pledger.network.effects import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
 from p2pledger.network.queries import OF_ANY_STATE, answer_about, or_failed
-from p2pledger.primitives.answers import Reply, ViewAnswer
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, Query, decode_message
 from p2pledger.primitives.codec import U64_MAX, Fields, Value
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.history import (
+from p2pledger.primitives.responses.history import (
     MOST_EVENTS,
     MOST_OUTCOMES,
     BlockEntries,
@@ -41,8 +41,8 @@ from p2pledger.primitives.history import (
     OutcomesAnswer,
     Position,
 )
-from p2pledger.primitives.messages import Answer, Query, decode_message
-from p2pledger.primitives.storage_answers import Pruned
+from p2pledger.primitives.responses.queries import Reply, ViewAnswer
+from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.server.index.follower import Follower
 from p2pledger.server.index.past import NotKept, Past
 from p2pledger.storage.finals import Finals

@@ -25,7 +25,7 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
 from p2pledger.sim.villains.base import Villain
 from p2pledger.sim.villains.equivocator import Equivocator

@@ -16,18 +16,18 @@ from p2pledger.network.effects import (
     SessionClosed,
     SessionOpened,
 )
-from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import (
     CertificateMessage,
     Message,
     ProposalMessage,
     VoteMessage,
     decode_message,
 )
-from p2pledger.primitives.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.hashing import ZERO_HASH
+from p2pledger.primitives.keys import Keypair
 from p2pledger.sim.world import PeerLike
 
 __all__ = ["Villain", "said"]

@@ -10,11 +10,9 @@ import random
 from dataclasses import replace
 
 from p2pledger.network.effects import Effect, Received, Send
-from p2pledger.primitives.blocks import Block
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import (
     CertificateMessage,
     Chain,
     ProposalMessage,
@@ -22,7 +20,9 @@ from p2pledger.primitives.messages import (
     VoteMessage,
     decode_message,
 )
-from p2pledger.primitives.votes import Certificate, VoteKind
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
+from p2pledger.primitives.hashing import ZERO_HASH
+from p2pledger.primitives.keys import Keypair
 from p2pledger.sim.villains.base import Villain
 from p2pledger.sim.world import PeerLike
 

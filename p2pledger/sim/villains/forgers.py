@@ -9,12 +9,12 @@ from dataclasses import replace
 from typing import Final
 
 from p2pledger.network.effects import Effect, Received, Send
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import CertificateMessage, Message, VoteMessage
+from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import CertificateMessage, Message, VoteMessage
-from p2pledger.primitives.votes import VoteKind
 from p2pledger.sim.villains.base import Villain
 from p2pledger.sim.world import PeerLike
 

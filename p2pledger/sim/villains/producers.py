@@ -28,12 +28,12 @@ from p2pledger.network.effects import (
 )
 from p2pledger.network.peer import Peer
 from p2pledger.node.standing import standing_of
-from p2pledger.primitives.blocks import Block
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import BlockMessage, Branch, Status, WantBlocks, WantBranch, decode_message
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.hashing import SEED_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import BlockMessage, Branch, Status, WantBlocks, WantBranch, decode_message
 from p2pledger.sim.disk import Disk
 from p2pledger.sim.villains.base import Villain
 from p2pledger.sim.world import PeerLike

@@ -7,9 +7,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from p2pledger.network.effects import Effect, Received, Send
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.messages import (
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import (
     BatchMessage,
     BlockMessage,
     Branch,
@@ -18,7 +17,8 @@ from p2pledger.primitives.messages import (
     VoteMessage,
     decode_message,
 )
-from p2pledger.primitives.votes import Vote, VoteKind
+from p2pledger.primitives.chain.votes import Vote, VoteKind
+from p2pledger.primitives.keys import Keypair
 from p2pledger.sim.villains.base import Villain
 from p2pledger.sim.world import PeerLike
 

@@ -13,7 +13,7 @@ from p2pledger.ledger.elections import dpos
 from p2pledger.ledger.elections.dpos import Delegate, Schedule, shuffled
 from p2pledger.ledger.queries import stakes_owned_by
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.errors import PeerFault
 from tests.ledger.engines import PRODUCERS, Chain, network, secret

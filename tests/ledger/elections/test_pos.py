@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger.ledger.elections import pos
 from p2pledger.ledger.tables import Stake, Table, engine_key
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import stake_id

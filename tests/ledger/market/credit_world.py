@@ -9,16 +9,16 @@ from functools import cache
 from typing import Any
 
 from p2pledger import _reference
-from p2pledger.ledger.market.reading.views import view
-from p2pledger.primitives.credit_statements import ChecksAnswer, CheckVerdict, LimitLine, Limits
-from p2pledger.primitives.genesis import Member
+from p2pledger.ledger.market.overview.views import view
+from p2pledger.primitives.chain.genesis import Member
+from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.statements import unpack
-from p2pledger.primitives.transactions import Define, Issue
+from p2pledger.primitives.responses.credit import ChecksAnswer, CheckVerdict, LimitLine, Limits
+from p2pledger.primitives.responses.views import unpack
 from tests.ledger.market.market_world import BOND, CASH, SHARE, World, account, genesis
 from tests.ledger.market.trading import dvp, instruct
 from tests.ledger.market.walk.credit import recount_credit

@@ -31,16 +31,16 @@ from p2pledger.ledger.report import movements, told
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Holding, Table
 from p2pledger.ledger.transition import Outcome, execute_block, execute_block_in_python, simulate
-from p2pledger.primitives.blocks import Header, sign_batch
-from p2pledger.primitives.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.blocks import Header, sign_batch
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.market.money import Attest, AuthoriseMoney, MoneyKind
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import AssetKind, account_named, account_opened, asset_id
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.rules import FIRST_RULES
-from p2pledger.primitives.transactions import Define, Issue, Open, Operation, Transaction
-from p2pledger.primitives.validators import Validator
 from tests.ledger.small_market import header, key
 
 ROLES = {

@@ -8,14 +8,14 @@ from types import MappingProxyType
 import pytest
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.dealings import agenda
+from p2pledger.ledger.market import agenda
 from p2pledger.ledger.market.holdings.due import Due, DueItem, DueKind, due_key, next_due_ms, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Holding, Table
 from p2pledger.ledger.transition import simulate
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Transfer
 from tests.ledger.market.market_world import BOND, DAY_MS, START_MS, World, account, founded
 
 ALICE, BOB, DAVE = account("alice"), account("bob"), account("dave")

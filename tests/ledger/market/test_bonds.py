@@ -9,11 +9,11 @@ import pytest
 
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.primitives.dates import DAY_MS, day_text
+from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, ServiceBond, WithdrawAction
 from p2pledger.primitives.market.contracts import PublishValue
-from p2pledger.primitives.statements import Actions, Tasks
-from p2pledger.primitives.transactions import Issue, Lock, Transfer
+from p2pledger.primitives.responses.views import Actions, Tasks
+from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.ledger.market.market_world import BOND, CASH, World, account
 from tests.ledger.market.test_contracts import loan
 from tests.ledger.market.test_servicing import ISSUER, announced, fund, gains, market, money_of, told

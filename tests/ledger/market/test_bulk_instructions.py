@@ -14,14 +14,14 @@ import pytest
 from p2pledger import core
 from p2pledger.ledger.market.conditions.calendars import weekday_of
 from p2pledger.ledger.market.conditions.holders import sum_of
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, Matched, Settlement
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, Matched, Settlement
 from p2pledger.ledger.market.holdings.movement import MovedInBulk, Movement
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.transactions import Issue, Operation, Transfer
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay, Lateness, OffsetChange, SetCalendar
 from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Instruct, Leg, Origin, SetHold, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.parties import AccountKind, Effect, RegisterAccount, RoleNumber, SetPermission, Tier
-from p2pledger.primitives.transactions import Issue, Operation, Transfer
 from tests.ledger.market.market_world import (
     BOND,
     CASH,

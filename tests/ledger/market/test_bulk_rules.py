@@ -12,8 +12,9 @@ import pytest
 
 from p2pledger import core
 from p2pledger.ledger.market.conditions.holders import holder_count, sum_of
-from p2pledger.ledger.market.dealings.offers import OfferRow
+from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.tables import Account, Holding, Native, Table, holding_key
+from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Release, Transaction, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import (
     Accredit,
@@ -37,7 +38,6 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import Issue, Lock, Operation, Release, Transaction, Transfer
 from tests.ledger.market.market_world import BOND, CASH, ROLES, SHARE, World, account, founded, in_bulk, key
 from tests.ledger.market.trading import offer
 

@@ -16,14 +16,14 @@ from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.queries import check_conservation, holding_of
 from p2pledger.ledger.transition import execute_block
-from p2pledger.primitives.blocks import Header, sign_batch
-from p2pledger.primitives.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.blocks import Header, sign_batch
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, delivery_versus_payment
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.names import AssetKind, account_named, asset_id
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Define, Issue, Operation, Transaction, delivery_versus_payment
-from p2pledger.primitives.validators import Validator
 from tests.ledger.small_market import header, key
 
 TRADES = 20_000

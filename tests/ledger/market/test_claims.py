@@ -14,6 +14,7 @@ from p2pledger.ledger.market.conditions.claims import (
     topic_key,
 )
 from p2pledger.ledger.rule import Refused
+from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.parties import (
     AccountKind,
@@ -27,7 +28,6 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Issue, Lock, Release, Transfer
 from tests.ledger.market.market_world import BOND, World, account, founded
 
 CSDC, CCDC, REGULATOR, AUDITOR, ISSUER, BROKER, ALICE, BOB, CAROL = (

@@ -5,14 +5,14 @@ from datetime import date
 import pytest
 
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, ClosedDay, calendar_key
-from p2pledger.ledger.market.dealings.instructions import IsoReason, Matched, Processing, Settlement
-from p2pledger.ledger.market.dealings.settlement import simulate_settlement
+from p2pledger.ledger.market.features.settlement.rows import IsoReason, Matched, Processing, Settlement
+from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import simulate
 from p2pledger.primitives.market.calendars import CloseDay, Lateness, ReopenDay
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.statements import Forecast, InstructionReasons, ReasonList, Tasks
+from p2pledger.primitives.responses.views import Forecast, InstructionReasons, ReasonList, Tasks
 from tests.ledger.market.market_world import BOND, DAY_MS, World, account
 from tests.ledger.market.market_world import founded as founded_at
 from tests.ledger.market.test_views import seen

@@ -14,13 +14,13 @@ from p2pledger.contracts.examples import example_of
 from p2pledger.contracts.terms import KINDS, Terms
 from p2pledger.contracts.types import FAMILIES
 from p2pledger.ledger.market.conditions.custody import beneficiaries_of
-from p2pledger.ledger.market.dealings.contracts import ContractRow, ContractStatus
+from p2pledger.ledger.market.features.contracts.execution import ContractRow, ContractStatus
 from p2pledger.ledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.ledger.market.overview.views import view
 from p2pledger.ledger.market.reading.access import NoView
-from p2pledger.ledger.market.reading.views import view
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.snapshot import export_chunks, import_chunks
-from p2pledger.primitives.dates import day_text
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay
@@ -36,8 +36,8 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, IssueClaim, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.statements import Contracts, Tasks, UnitsLine, unpack
-from p2pledger.primitives.transactions import Issue, Transfer
+from p2pledger.primitives.responses.views import Contracts, Tasks, UnitsLine, unpack
+from p2pledger.primitives.text.dates import day_text
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, World, account, founded, opened
 from tests.ledger.market.trading import TODAY, at, calendar, salt

@@ -10,25 +10,25 @@ import pytest
 
 from p2pledger import _reference, core
 from p2pledger.ledger.market.conditions.limits import LimitRow, limit_key
-from p2pledger.ledger.market.dealings.instructions import IsoReason, Processing, Settlement
+from p2pledger.ledger.market.features.settlement.credit.views import check_trades
+from p2pledger.ledger.market.features.settlement.rows import IsoReason, Processing, Settlement
 from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.ledger.market.overview.views import view
 from p2pledger.ledger.market.reading.access import NoView
-from p2pledger.ledger.market.reading.credit import check_trades
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
-from p2pledger.ledger.market.reading.views import view
 from p2pledger.ledger.tables import Holding, Table
+from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX, Fields
-from p2pledger.primitives.credit_statements import Limits
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, ReleaseUnits, ReserveUnits, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, Instruct, Origin
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.statements import Tasks, unpack
-from p2pledger.primitives.transactions import Define, Issue, Transfer
+from p2pledger.primitives.responses.credit import Limits
+from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close
 from tests.ledger.market.credit_world import (

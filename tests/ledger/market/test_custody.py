@@ -17,9 +17,9 @@ from p2pledger.ledger.market.conditions.custody import (
     misallocations,
 )
 from p2pledger.ledger.rule import Refused
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Transfer
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, World, account, founded
 
 CSDC, BROKER, ALICE, BOB = (account(name) for name in ("csdc", "broker", "alice", "bob"))

@@ -5,18 +5,18 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.market.conditions.parties import party_named
-from p2pledger.ledger.market.dealings.drafts import KEPT_MS, MOST_OPEN
-from p2pledger.ledger.market.reading.views import NoView, view
+from p2pledger.ledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN
+from p2pledger.ledger.market.overview.views import NoView, view
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives.changes import SetParameter
-from p2pledger.primitives.key_statements import DraftLine, DraftList
+from p2pledger.primitives.chain.transactions import Operation, SetPolicy, Transaction, Transfer
+from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encoded
 from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.statements import Tasks, unpack
-from p2pledger.primitives.transactions import Operation, SetPolicy, Transaction, Transfer
+from p2pledger.primitives.responses.keys import DraftLine, DraftList
+from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close
 from tests.ledger.market.governance import council

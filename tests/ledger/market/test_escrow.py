@@ -8,12 +8,12 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.market.conditions.orders import orders_over
-from p2pledger.ledger.market.dealings.escrow import EscrowRow, EscrowStatus
+from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.transactions import Transfer
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import BOND, DAY_MS, START_MS, World, account, founded
 

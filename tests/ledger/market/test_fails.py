@@ -10,11 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger.ledger.market.conditions.holders import holder_count
-from p2pledger.ledger.market.dealings.fails.parts import Trade
-from p2pledger.ledger.market.dealings.instructions import IsoReason, LegRow, Processing, Settlement, legs_of
+from p2pledger.ledger.market.features.settlement.fails.parts import Trade
+from p2pledger.ledger.market.features.settlement.rows import IsoReason, LegRow, Processing, Settlement, legs_of
 from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.fail_statements import Penalties
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import (
@@ -43,9 +43,9 @@ from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.rates import read_rate
-from p2pledger.primitives.statements import InstructionReasons, Settled, TaskLine, Tasks
-from p2pledger.primitives.transactions import Issue, Transfer
+from p2pledger.primitives.responses.fails import Penalties
+from p2pledger.primitives.responses.views import InstructionReasons, Settled, TaskLine, Tasks
+from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market import test_servicing as servicing
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, SHARE, World, account, founded, with_money

@@ -24,6 +24,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import AssetFlag
+from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
@@ -34,7 +35,6 @@ from p2pledger.primitives.market.instruments import (
 )
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Issue, Lock, Operation, Redeem, Release, Transfer
 from tests.ledger.market.market_world import BOND, World, account, founded
 from tests.ledger.market.trading import TODAY, at, instruct, leg, lock
 

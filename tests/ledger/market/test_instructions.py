@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR
-from p2pledger.ledger.market.dealings.instructions import (
+from p2pledger.ledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     NEVER,
     AffirmationRow,
@@ -22,6 +22,7 @@ from p2pledger.ledger.market.dealings.instructions import (
 )
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.transactions import Lock as LockOperation
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import (
@@ -36,7 +37,6 @@ from p2pledger.primitives.market.instructions import (
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.transactions import Lock as LockOperation
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, START_MS, World, account, founded
 from tests.ledger.market.trading import (
     TODAY,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.ledger.market.dealings.links import (
+from p2pledger.ledger.market.features.links.rules import (
     Crossing,
     Link,
     RegisterLine,
@@ -12,12 +12,12 @@ from p2pledger.ledger.market.dealings.links import (
     register_lines,
 )
 from p2pledger.ledger.tables import Flow, Table, holding_key
+from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.links import AgreeLink, Cross, EndLink
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.names import AssetKind, asset_id, register_code
-from p2pledger.primitives.transactions import Define, Issue, Lock, Redeem, Transfer
 from tests.ledger.market.market_world import (
     BOND,
     BOND_ACROSS,

@@ -19,6 +19,7 @@ from p2pledger.ledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.ledger.market.conditions.venues import Venue, is_on, require_on, venues_of
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import AssetFlag
+from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
@@ -30,7 +31,6 @@ from p2pledger.primitives.market.instruments import (
 from p2pledger.primitives.market.lookalikes import skeleton_key
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Define, Issue, Lock, Redeem, Release, Transfer
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, SHARE, World, account, founded
 
 CSDC, CCDC, OPERATOR, REGULATOR, ISSUER, ALICE, BOB, SSE = (

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from p2pledger.ledger.market.dealings.contracts import ContractStatus
+from p2pledger.ledger.market.features.contracts.execution import ContractStatus
 from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.primitives.dates import day_text
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import AgreeMargin, Eligible, PublishValue, SecureContract
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.rates import read_rate
-from p2pledger.primitives.transactions import Transfer
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, World, account, founded, with_money
 from tests.ledger.market.test_bonds import live, tasks
 from tests.ledger.market.test_contracts import agreed, begun, changes, everything, loan, option, row_of

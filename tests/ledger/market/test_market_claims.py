@@ -9,15 +9,15 @@ import pytest
 
 from p2pledger.ledger.market.conditions.corporate_actions import Entitled
 from p2pledger.ledger.market.conditions.custody import allocated
-from p2pledger.ledger.market.dealings.market_claims import MarketClaim
+from p2pledger.ledger.market.features.settlement.market_claims import MarketClaim
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.tables import AssetFlag
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding, WithdrawAction
 from p2pledger.primitives.market.instructions import Affirm, Leg
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
-from p2pledger.primitives.statements import Income, Tasks
-from p2pledger.primitives.transactions import Issue, Transfer
+from p2pledger.primitives.responses.views import Income, Tasks
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, SHARE, World, account, in_bulk
 from tests.ledger.market.test_servicing import announced, coupon, fund, gains, market, money_of, run_to, told

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.dealings.instructions import IsoReason, Matched, participants_of
-from p2pledger.ledger.market.dealings.matching import MATCHING_FIELDS, Statement
+from p2pledger.ledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
+from p2pledger.ledger.market.features.settlement.rows import IsoReason, Matched, participants_of
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.market.instructions import Cancel, Instruct, SetHold
 from tests.ledger.market.market_world import (

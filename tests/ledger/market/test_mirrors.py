@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2pledger.ledger.market.conditions.mirrors import Statement, statement_key, statements_of
+from p2pledger.ledger.market.features.instruments.mirrors import Statement, statement_key, statements_of
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus
 from p2pledger.primitives.market.links import AgreeLink, Cross, Reconcile
 from p2pledger.primitives.names import register_code
-from p2pledger.primitives.transactions import Issue
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, DAY_MS, START_MS, World, account, founded
 
 TODAY = START_MS // DAY_MS

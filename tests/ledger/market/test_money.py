@@ -3,8 +3,9 @@
 import pytest
 
 from p2pledger.ledger.market.conditions.money import Attestation, Money, central_bank_of
-from p2pledger.ledger.market.reading.money_supply import supply_of_money
+from p2pledger.ledger.market.features.payments.views import supply_of_money
 from p2pledger.ledger.tables import Asset, AssetFlag
+from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.money import (
     Attest,
     AuthoriseMoney,
@@ -14,7 +15,6 @@ from p2pledger.primitives.market.money import (
     SetPaymentPolicy,
 )
 from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.transactions import Define, Issue, Lock, Redeem, Release, Transfer
 from tests.ledger.market.market_world import (
     BASE_CASH,
     BOND,

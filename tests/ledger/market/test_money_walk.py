@@ -12,12 +12,12 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from p2pledger.ledger.market.conditions.money import Attestation, Money
-from p2pledger.ledger.market.dealings.links import check_registers
-from p2pledger.ledger.market.dealings.payments import Payment, PaymentStatus, Waiting, queue_of
+from p2pledger.ledger.market.features.links.rules import check_registers
+from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus, Waiting, queue_of
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.ledger.market.holdings.due import Due, DueItem, DueKind
 from p2pledger.ledger.tables import Asset
-from p2pledger.primitives.forms import Operation, operation_name
+from p2pledger.primitives.chain.transactions import Define, Issue, Redeem, Transfer
 from p2pledger.primitives.market.links import LINK_OPERATIONS, AgreeLink, Cross, EndLink, Reconcile
 from p2pledger.primitives.market.money import (
     MONEY_OPERATIONS,
@@ -32,7 +32,7 @@ from p2pledger.primitives.market.money import (
 )
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Define, Issue, Redeem, Transfer
+from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.ledger.market.market_world import (
     BASE_CASH,
     BOND,

@@ -223,7 +223,7 @@ def test_a_guard_is_asked_where_one_of_its_flags_is_set(
 
 @pytest.mark.parametrize("word", ["leaving", "entering"])
 def test_a_guard_names_its_rule_and_its_refusal_leaves_no_trace(word: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    from p2pledger.primitives.transactions import Transfer
+    from p2pledger.primitives.chain.transactions import Transfer
 
     world = founded()
     guard = Watchman(account_flags=AccountFlag.ORDERED, forbids=word)

@@ -4,15 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.dealings.offers import OfferRow
+from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.ledger.tables import Holding, Table
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.transactions import Transfer
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, START_MS, World, account, founded
 from tests.ledger.market.trading import offer, salt
 

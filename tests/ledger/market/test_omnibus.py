@@ -11,6 +11,7 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import Refused
+from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.instruments import Describe, Nature, SetHolderRules
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import (
@@ -24,7 +25,6 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Issue, Lock, Redeem, Release, Transfer
 from tests.ledger.market.market_world import BOND, World, account, founded, opened
 
 CSDC, ISSUER, BROKER, ALICE, BOB, CAROL, DAVE = (

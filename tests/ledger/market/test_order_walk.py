@@ -12,16 +12,16 @@ from collections.abc import Callable
 
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.orders import OrderOver, spots_of
+from p2pledger.ledger.market.features.orders.invariants import check_escrows, check_orders
 from p2pledger.ledger.market.holdings.buckets import Spot, locked_by
-from p2pledger.ledger.market.reading.checks import check_escrows, check_orders
-from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, LockInstruction, Origin, Settle
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
-from p2pledger.primitives.transactions import Lock, Release, Transfer
+from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded
 

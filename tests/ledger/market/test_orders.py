@@ -14,12 +14,12 @@ import pytest
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.orders import OrderOver, OrderRow, OrderStatus, orders_over, over_key
 from p2pledger.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.orders import Appeal, Order, Power
 from p2pledger.primitives.names import register_code
-from p2pledger.primitives.transactions import Issue, Lock, Redeem, Release, Transfer
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, SHARE, START_MS, World, account, founded
 

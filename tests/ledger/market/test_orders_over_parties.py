@@ -9,13 +9,14 @@ import pytest
 from p2pledger.ledger.market.conditions import orders
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus
-from p2pledger.ledger.market.dealings import order_rules, takings
+from p2pledger.ledger.market.features.orders import rules as order_rules
+from p2pledger.ledger.market.features.orders import seizure as takings
 from p2pledger.ledger.tables import AccountFlag
+from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Affirm, Leg
 from p2pledger.primitives.market.orders import Appeal, Order, Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
-from p2pledger.primitives.transactions import Lock, Release, Transfer
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.ledger.market.trading import instruct, lock, settle

@@ -9,9 +9,11 @@ from dataclasses import dataclass
 
 import pytest
 
-from p2pledger.ledger.market.conditions import claims, holders, listing, omnibus, permissions, registration
+from p2pledger.ledger.market.conditions import claims, holders, omnibus, permissions
+from p2pledger.ledger.market.features.instruments import listing
+from p2pledger.ledger.market.features.parties import registration
 from p2pledger.ledger.operations import RULES
-from p2pledger.primitives.forms import operation_name
+from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,
     Accredit,
@@ -39,7 +41,7 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.transactions import Operation, Transfer
+from p2pledger.primitives.schema.forms import operation_name
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, SHARE, World, account, founded, opened
 
 CSDC, CCDC, OPERATOR, REGULATOR, ISSUER, BROKER, ALICE, BOB, CAROL, DAVE, SSE = (

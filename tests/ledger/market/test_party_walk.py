@@ -23,7 +23,7 @@ from p2pledger.ledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.ledger.market.conditions.permissions import is_permissioned
 from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.tables import Account, AccountFlag, Asset, AssetFlag, Party
-from p2pledger.primitives.forms import operation_name
+from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,
     Accredit,
@@ -52,7 +52,7 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.transactions import Issue, Lock, Operation, Redeem, Release, Transfer
+from p2pledger.primitives.schema.forms import operation_name
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account, founded, opened
 
 NOWHERE = asset_id("US5949181045@CSDC")

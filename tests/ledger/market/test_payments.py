@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.ledger.market.dealings.payments import (
+from p2pledger.ledger.market.features.payments.rules import (
     DAY_MS,
     Payment,
     PaymentStatus,
@@ -13,6 +13,7 @@ from p2pledger.ledger.market.dealings.payments import (
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueItem, next_due_ms
 from p2pledger.ledger.tables import Asset, Table
+from p2pledger.primitives.chain.transactions import Define, Issue, Redeem, Transfer
 from p2pledger.primitives.market.money import (
     AuthoriseMoney,
     CancelPayment,
@@ -24,7 +25,6 @@ from p2pledger.primitives.market.money import (
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Define, Issue, Redeem, Transfer
 from tests.ledger.market.market_world import (
     BASE_CASH,
     BOND,

@@ -14,6 +14,7 @@ from p2pledger.ledger.market.conditions.permissions import (
 )
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import AssetFlag
+from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Pay, Redeem, Release, Transfer
 from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus, SetVenue
 from p2pledger.primitives.market.parties import (
     AccountKind,
@@ -26,7 +27,6 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Define, Issue, Lock, Pay, Redeem, Release, Transfer
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, World, account, founded
 
 OPERATOR, CSDC, CCDC, ALICE, BOB, CAROL, ISSUER, BROKER, SSE = (

@@ -19,11 +19,10 @@ from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus, orders_over
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome, missing_cells, render
-from p2pledger.ledger.market.dealings.commitments import Position
+from p2pledger.ledger.market.features.settlement.credit.commitments import Position
 from p2pledger.ledger.market.holdings.buckets import FACTS, FREE_SPOT, Spot, amount_in
 from p2pledger.ledger.tables import AccountFlag
-from p2pledger.primitives.dates import day_text
-from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Release, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import AgreeContract, EndContract, SecureContract
@@ -33,7 +32,8 @@ from p2pledger.primitives.market.money import CancelPayment, PayAcross
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
-from p2pledger.primitives.transactions import Define, Issue, Lock, Release, Transfer
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import day_text
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.credit_world import SSE, sale, two_venues
 from tests.ledger.market.market_world import (

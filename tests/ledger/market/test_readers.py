@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.market.dealings.instructions import InstructionRow
-from p2pledger.ledger.market.reading import views
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow
+from p2pledger.ledger.market.overview import views
 from p2pledger.ledger.market.reading.readers import (
     ENTITLED,
     QUERIES,
@@ -23,6 +23,7 @@ from p2pledger.ledger.market.reading.readers import (
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
 from p2pledger.network import queries
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.contracts import AgreeContract, SecureContract
 from p2pledger.primitives.market.drafts import PostDraft
@@ -31,8 +32,7 @@ from p2pledger.primitives.market.netting import JoinMarket, NettingMode, SetNett
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, IssueClaim, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.statements import InstructionList, Shortages, unpack
-from p2pledger.primitives.transactions import Transfer
+from p2pledger.primitives.responses.views import InstructionList, Shortages, unpack
 from tests.ledger.market import test_repos
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close, reopen

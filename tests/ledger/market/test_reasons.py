@@ -6,15 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.dealings.instructions import IsoReason
-from p2pledger.ledger.market.reading.reasons import COUNTERPARTY_CODES, MEANINGS
+from p2pledger.ledger.market.features.settlement.reasons import COUNTERPARTY_CODES, MEANINGS
+from p2pledger.ledger.market.features.settlement.rows import IsoReason
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.instructions import Cancel, Instruct, SetHold
 from p2pledger.primitives.market.links import Reconcile
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.statements import (
+from p2pledger.primitives.responses.views import (
     Breaks,
     InstructionReasons,
     OrderRecords,
@@ -24,7 +25,6 @@ from p2pledger.primitives.statements import (
     TaskLine,
     Tasks,
 )
-from p2pledger.primitives.transactions import Issue, Transfer
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import (
     BOND,

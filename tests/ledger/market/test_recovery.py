@@ -4,15 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.reading.views import NoView, view
-from p2pledger.primitives.changes import SeatValidator
-from p2pledger.primitives.key_statements import Recovery
+from p2pledger.ledger.market.overview.views import NoView, view
+from p2pledger.primitives.chain.transactions import SetPolicy, Transfer
 from p2pledger.primitives.keys import verify
+from p2pledger.primitives.market.changes import SeatValidator
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import SUSPENDED, Policy
-from p2pledger.primitives.statements import Tasks, unpack
-from p2pledger.primitives.transactions import SetPolicy, Transfer
+from p2pledger.primitives.responses.keys import Recovery
+from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.ledger.market.closing import close
 from tests.ledger.market.governance.council import council, enact
 from tests.ledger.market.market_world import BOND, HOUR_MS, World, account, founded

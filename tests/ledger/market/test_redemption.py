@@ -10,14 +10,14 @@ from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus
 from p2pledger.ledger.market.conditions.custody import beneficiaries_of, misallocations
 from p2pledger.ledger.market.conditions.holders import miscounts
 from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.instruments import Describe, Nature, SetHolderRules
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
-from p2pledger.primitives.statements import Actions, Income
-from p2pledger.primitives.transactions import Issue, Lock, Release, Transfer
+from p2pledger.primitives.responses.views import Actions, Income
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, OTHER_CASH, World, account
 from tests.ledger.market.test_servicing import (

@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions import registration
 from p2pledger.ledger.market.conditions.parties import Owner, accounts_of, has_role, holder_of, party_of, require_party
+from p2pledger.ledger.market.features.parties import registration
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import NOBODY, AccountFlag, Party
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.parties import (
     AccountKind,
     RegisterAccount,
@@ -17,7 +18,6 @@ from p2pledger.primitives.market.parties import (
     Tier,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Transfer
 from tests.ledger.market.market_world import BOND, World, account, founded
 
 LEI = "5493001KJTIIGC8Y1R12"

@@ -13,6 +13,7 @@ import pytest
 
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.holdings.movement import Movement
+from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.repos import (
     Adjusted,
@@ -29,9 +30,8 @@ from p2pledger.primitives.market.repos import (
     SubstituteRepo,
 )
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
-from p2pledger.primitives.rates import read_rate
-from p2pledger.primitives.repo_statements import RepoLine, Repos
-from p2pledger.primitives.transactions import Define, Issue, Transfer
+from p2pledger.primitives.responses.repos import RepoLine, Repos
+from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market.market_world import World, account, founded
 from tests.ledger.market.test_servicing import told
 from tests.ledger.market.trading import at, calendar, salt

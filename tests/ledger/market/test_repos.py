@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay
@@ -32,10 +33,9 @@ from p2pledger.primitives.market.repos import (
     SubstituteRepo,
 )
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.rates import read_rate
-from p2pledger.primitives.repo_statements import AgreementLine, Repos
-from p2pledger.primitives.statements import Tasks
-from p2pledger.primitives.transactions import Transfer
+from p2pledger.primitives.responses.repos import AgreementLine, Repos
+from p2pledger.primitives.responses.views import Tasks
+from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, World, account, with_money
 from tests.ledger.market.test_repo_cases import line

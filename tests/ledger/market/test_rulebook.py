@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger.ledger.market.conditions.rulebook import ARTICLES, BOOK, Article, article_of, name_of
 from p2pledger.ledger.rule import MOST_RULE_BYTES
-from p2pledger.primitives.transactions import OPERATIONS
+from p2pledger.primitives.chain.transactions import OPERATIONS
 
 PROTOCOL = Path(__file__).resolve().parents[3] / "docs" / "protocol.md"
 

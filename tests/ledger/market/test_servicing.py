@@ -13,22 +13,22 @@ import pytest
 from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus, payment_for
-from p2pledger.ledger.market.dealings.servicing import RULES
+from p2pledger.ledger.market.features.corporate_actions.servicing import RULES
 from p2pledger.ledger.market.holdings.buckets import Spot, amount_in
-from p2pledger.ledger.market.reading.views import view
+from p2pledger.ledger.market.overview.views import view
 from p2pledger.ledger.queries import check_conservation
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.ledger.tables import AssetFlag, Holding, Table, holding_key
+from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, Rounding, WithdrawAction
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.rates import NO_RATE, read_rate
-from p2pledger.primitives.statements import Actions, Income, Tasks, unpack
-from p2pledger.primitives.transactions import Issue, Lock, Transfer
+from p2pledger.primitives.responses.views import Actions, Income, Tasks, unpack
+from p2pledger.primitives.text.rates import NO_RATE, read_rate
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import (
     BOND,

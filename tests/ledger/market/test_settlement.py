@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.ledger.market.conditions.holders import holder_count, miscounts
-from p2pledger.ledger.market.dealings.instructions import (
+from p2pledger.ledger.market.features.settlement.rows import (
     NEVER,
     RULES_VERSION,
     IsoReason,
@@ -17,11 +17,12 @@ from p2pledger.ledger.market.dealings.instructions import (
     Processing,
     Settlement,
 )
-from p2pledger.ledger.market.dealings.settlement import simulate_settlement
+from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.queries import check_conservation
 from p2pledger.ledger.tables import Holding, Table, holding_key
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import (
     Affirm,
@@ -37,7 +38,6 @@ from p2pledger.primitives.market.money import AuthoriseMoney, MoneyKind, Quarant
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import Effect, IssueClaim, RoleNumber, SetPermission, TrustIssuer
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Transfer
 from tests.ledger.market.market_world import (
     BASE_CASH,
     BOND,

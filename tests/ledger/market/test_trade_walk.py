@@ -18,7 +18,9 @@ from collections.abc import Callable
 import pytest
 
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
-from p2pledger.ledger.market.dealings.instructions import (
+from p2pledger.ledger.market.features.offers.rules import OfferRow
+from p2pledger.ledger.market.features.settlement.matching import Statement
+from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
     Matched,
     Processing,
@@ -26,11 +28,10 @@ from p2pledger.ledger.market.dealings.instructions import (
     legs_of,
     participants_of,
 )
-from p2pledger.ledger.market.dealings.matching import Statement
-from p2pledger.ledger.market.dealings.offers import OfferRow
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS, CloseDay, Lateness, ReopenDay
 from p2pledger.primitives.market.instructions import (
     INSTRUCTION_OPERATIONS,
@@ -47,7 +48,6 @@ from p2pledger.primitives.market.instructions import (
 )
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.offers import OFFER_OPERATIONS, PlaceOffer, TakeOffer, WithdrawOffer
-from p2pledger.primitives.transactions import Operation
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, World, account, founded
 from tests.ledger.market.trading import HOUR_MS, calendar, instruct, leg, offer
 

@@ -5,8 +5,9 @@ from typing import TypeVar
 
 import pytest
 
-from p2pledger.ledger.market.reading.views import VIEWS, NoView, view
+from p2pledger.ledger.market.overview.views import VIEWS, NoView, view
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, Lock, Transfer
 from p2pledger.primitives.codec import U64_MAX, Value, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.escrow import OpenEscrow
@@ -26,7 +27,7 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.statements import (
+from p2pledger.primitives.responses.views import (
     Beneficiaries,
     Decision,
     Directory,
@@ -44,7 +45,6 @@ from p2pledger.primitives.statements import (
     pack,
     unpack,
 )
-from p2pledger.primitives.transactions import OPERATIONS, Issue, Lock, Transfer
 from tests.core import form_values
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import (

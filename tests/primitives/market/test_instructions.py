@@ -5,6 +5,8 @@ import hashlib
 from hypothesis import given
 from hypothesis import strategies as st
 
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.calendars import SetCalendar
@@ -19,8 +21,6 @@ from p2pledger.primitives.market.instructions import (
     terms_digest,
 )
 from p2pledger.primitives.market.offers import OFFER_OPERATIONS, PlaceOffer
-from p2pledger.primitives.parameters import Parameters
-from p2pledger.primitives.transactions import SignedTransaction, Transaction
 
 ALICE, BOB = b"a" * 32, b"b" * 32
 BOND = b"DE0005140008CSDC"

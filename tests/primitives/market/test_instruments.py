@@ -2,6 +2,7 @@
 
 import pytest
 
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction
 from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,
     Describe,
@@ -12,7 +13,6 @@ from p2pledger.primitives.market.instruments import (
     mic_is_valid,
 )
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.transactions import SignedTransaction, Transaction
 from tests.ledger.small_market import key
 
 A = bytes(31) + b"a"

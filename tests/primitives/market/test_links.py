@@ -1,8 +1,8 @@
 """The forms of the operations between registers, and what identifies a crossing."""
 
+from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransaction, Transaction
 from p2pledger.primitives.market.links import LINK_OPERATIONS, AgreeLink, Cross, EndLink, Reconcile
 from p2pledger.primitives.names import asset_id, object_id, register_code
-from p2pledger.primitives.transactions import OPERATIONS, SignedTransaction, Transaction
 from tests.ledger.small_market import key
 
 A, SALT = bytes(31) + b"a", bytes(15) + b"s"

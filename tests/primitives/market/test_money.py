@@ -1,5 +1,6 @@
 """The forms of the operations about money, and what identifies a payment."""
 
+from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransaction, Transaction
 from p2pledger.primitives.market.money import (
     MONEY_OPERATIONS,
     AuthoriseMoney,
@@ -7,7 +8,6 @@ from p2pledger.primitives.market.money import (
     PayAcross,
 )
 from p2pledger.primitives.names import asset_id, object_id
-from p2pledger.primitives.transactions import OPERATIONS, SignedTransaction, Transaction
 from tests.ledger.small_market import key
 
 A, B, SALT = bytes(31) + b"a", bytes(31) + b"b", bytes(15) + b"s"

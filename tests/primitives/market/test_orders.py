@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS, FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.orders import ORDER_OPERATIONS, Appeal, Order, Power
 from p2pledger.primitives.names import asset_id, object_id
-from p2pledger.primitives.transactions import SignedTransaction, Transaction
+from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.small_market import key
 
 A, B, C = (bytes(31) + letter for letter in (b"a", b"b", b"c"))

@@ -2,8 +2,9 @@
 
 import pytest
 
+from p2pledger.primitives.chain.genesis import ROLES
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.genesis import ROLES
 from p2pledger.primitives.market.parties import (
     PARTY_OPERATIONS,
     AccountKind,
@@ -18,7 +19,6 @@ from p2pledger.primitives.market.parties import (
     country_is_valid,
     lei_is_valid,
 )
-from p2pledger.primitives.transactions import SignedTransaction, Transaction
 from tests.ledger.small_market import key
 
 A, B = bytes(31) + b"a", bytes(31) + b"b"

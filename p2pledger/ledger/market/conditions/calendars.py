@@ -13,7 +13,7 @@ is the moment of the change; of one that they show twice the first counts.
 ``NO_CALENDAR`` serves instructions that name none: every day of UTC is a business day without a cut-off.
 
 A change of a calendar counts for what is judged after it: what is locked keeps its times. Only a day that is *closed*
-moves what is due on it, locked or not (``dealings/closures.py``). Who may do what: ``calendar_rules.py``.
+moves what is due on it, locked or not (``settlement/closures.py``). Who may do what: ``calendars/rules.py``.
 
 The core reads the same calendars (``native/calendars.c``): what changes here changes there.
 """
@@ -29,11 +29,11 @@ from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Table, TableRow
-from p2pledger.primitives.dates import DAY_MS, day_text
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.forms import Formed, since
 from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, NO_OFFSET, HalfDay, Lateness, OffsetChange
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Formed, since
+from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 __all__ = [
     "DAY_MS",

@@ -24,10 +24,10 @@ from p2pledger.ledger.market.conditions.parties import holder_of, party_of
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.ledger.tables import Party, Table, TableRow
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer, country_is_valid
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = [
     "COUNTRY",

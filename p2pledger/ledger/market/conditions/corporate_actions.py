@@ -10,7 +10,7 @@ goes to the free money of the account that holds them, as the table of buckets s
 shares of customers in an omnibus account are written down in the same way, and what they earn becomes their share of
 that account's money.
 
-Some of it belongs to the other side of a trade, which then has a *market claim* (``dealings/market_claims.py``):
+Some of it belongs to the other side of a trade, which then has a *market claim* (``settlement/market_claims.py``):
 
                    of a trade that settles            it belongs to the buyer if
     interest       after the record day has ended     it was due to settle by the record day
@@ -36,12 +36,12 @@ from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import NOBODY, AssetFlag, Holding, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.forms import since
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.rates import BILLION, NO_RATE
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = [
     "ActionOf",

@@ -38,11 +38,11 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.ledger.tables import NOBODY, AssetFlag, Holding, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.instruments import PARTS_PER_MILLION, SetHolderRules
 from p2pledger.primitives.market.parties import country_is_valid
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = [
     "MOST_COUNTED",

@@ -1,10 +1,10 @@
 """Limits: how much an account may owe in open trades, and how much of an issuer's asset it accepts.
 
 A limit moves no units. It is a counter with a ceiling: an agreed trade raises it, and the end of that trade lowers it
-(``dealings/credit.py``). A row stays when its limit has ended, because open trades still free what they used.
+(``credit/usage.py``). A row stays when its limit has ended, because open trades still free what they used.
 
 The first byte of a key in CREDIT is the kind of the row: 0 to 3 are the kinds of limits, 4 and 5 belong to
-``dealings/commitments.py``, 6 to ``dealings/credit.py``. The core reads the same rows (``native/credit.c``).
+``credit/commitments.py``, 6 to ``credit/usage.py``. The core reads the same rows (``native/credit.c``).
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import NOBODY, AccountFlag, Table, TableRow
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Transfer
 
 __all__ = ["LimitRow", "TrustGuard", "available_under", "limit_key", "limit_prefix", "require_within"]
 

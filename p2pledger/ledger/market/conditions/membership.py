@@ -12,15 +12,15 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named, same_party
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import AccountFlag, PartRow, Table
+from p2pledger.primitives.chain.transactions import Pay, Transfer
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.forms import Operation, operation_name
 from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.market.governance import PortAccount, PortHolding
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import Pay, Transfer
+from p2pledger.primitives.schema.forms import Operation, operation_name
 
 __all__ = [
     "WIND_DOWN",

@@ -1,10 +1,10 @@
 """Money: which assets are authorised as money, and what stands behind each.
 
 *Base money* is the central bank's promise, and only its issuer makes it. *Bank money* is a bank's promise; each bank's
-is an asset of its own. The bank mints it against deposits that somebody else attests, never above them and never on
-an attestation that is older than its greatest age, and burns it when it is withdrawn. A customer of one bank pays the
-customer of another one through the reserves that banks hold in base money (``payments.py``): what the payer's bank
-burns leaves its reserves, what the payee's bank mints has come into its reserves. Such mints need no attestation.
+is an asset of its own. The bank mints it against deposits that somebody else attests, never above them and never on an
+attestation that is older than its greatest age, and burns it when it is withdrawn. A customer of one bank pays the
+customer of another one through the reserves that banks hold in base money (``payments/rules.py``): what the payer's
+bank burns leaves its reserves, what the payee's bank mints has come into its reserves. Such mints need no attestation.
 
 What was paid across after the moment that an attestation speaks of is no deposit of the payer's bank any more, so it is
 taken off what the bank may mint. It is noted in sixteenths of the greatest age, and forgotten with an attestation of a
@@ -35,7 +35,6 @@ from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, 
 from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.forms import Operation, since
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.money import (
     Attest,
@@ -49,6 +48,7 @@ from p2pledger.primitives.market.money import (
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation, since
 
 __all__ = [
     "MONEY_GUARD",
@@ -425,4 +425,4 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
         SetPaymentPolicy: SetPaymentPolicyRule(),
     }
 )
-"""The rules of money; those of payments: ``payments.py``."""
+"""The rules of money; those of payments: ``payments/rules.py``."""

@@ -31,9 +31,9 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.ledger.tables import NOBODY, AccountFlag, Party
-from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["HOUSE_RULE", "RULES", "OmnibusGuard", "credit_customer", "in_proportion", "reallocate", "require_unordered"]
 

@@ -1,8 +1,8 @@
 """Parties: who takes part, and whose an account is.
 
 A *party* is an account that stands in PARTIES: members of the genesis from the beginning, others since a sponsor
-registered them (``registration.py``). An account belongs to the party that OWNERS names, else to itself if it is a
-party, else to nobody. Whoever wants to know asks here.
+registered them (``parties/registration.py``). An account belongs to the party that OWNERS names, else to itself if it
+is a party, else to nobody. Whoever wants to know asks here.
 """
 
 from __future__ import annotations

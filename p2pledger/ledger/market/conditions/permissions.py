@@ -33,12 +33,12 @@ from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag, Party, Table, TableRow, register_of
-from p2pledger.primitives import transactions as tx
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.parties import DropPermission, Effect, Role, RoleNumber, SetPermission
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.transactions import OPERATIONS
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = [
     "MOST_PERMISSIONS",

@@ -2,7 +2,7 @@
 
 A unit is in exactly one bucket (``buckets.py``); an order has exactly one power (``primitives/market/orders.py``).
 What becomes of the unit is one of five outcomes, and ``TABLE`` says which. An order that holds units looks each of them
-up in ``held.py``, one that takes them in ``dealings/takings.py``. A bucket or a power without its cells is an error
+up in ``held.py``, one that takes them in ``orders/seizure.py``. A bucket or a power without its cells is an error
 when this file is imported.
 
 The thoughts behind the cells:

@@ -10,9 +10,9 @@ from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.observed import Observed
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.tables import PartRow, Table
-from p2pledger.primitives.dates import day_text
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.dates import day_text
 
 __all__ = ["Published", "PublishedValue", "published_key"]
 

@@ -19,7 +19,7 @@ from p2pledger.ledger.rule import require_asset
 from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.rates import BILLION, NO_RATE
+from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = ["Valuation", "is_haircut"]
 

@@ -2,7 +2,7 @@
 
 An item is a row of DUE: its time in ms (of the block, not of a clock), its kind, and the reference of the object that
 it is about. Items are done in the order of their keys, so by time, then kind, then reference. They are put here by the
-rules that make, change and end objects, and done by ``agenda.py``.
+rules that make, change and end objects, and done by ``market/agenda.py``.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The market as one reads it: views by subject, and checks that count the books again."""
+"""The base of all views: the reading context and the reader's entitlements."""

@@ -10,10 +10,10 @@ from p2pledger.ledger.books import Books, Readable, Row
 from p2pledger.ledger.market.conditions.parties import accounts_of, holder_of, party_named, party_of
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.forms import Operation
-from p2pledger.primitives.transactions import read_operation
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["PAGE", "NoView", "Reading", "operations_of", "optional"]
 

@@ -4,12 +4,12 @@ from copy import copy
 from dataclasses import replace
 from functools import cache
 
-from p2pledger.ledger.market.reading.views import view
+from p2pledger.ledger.market.overview.views import view
 from p2pledger.ledger.tables import Table, ValidatorsRow, validators_key
-from p2pledger.primitives.governance_statements import ProposalStatement, Rulebook
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose
-from p2pledger.primitives.statements import unpack
-from p2pledger.primitives.validators import Validator
+from p2pledger.primitives.responses.governance import ProposalStatement, Rulebook
+from p2pledger.primitives.responses.views import unpack
 from tests.ledger.market.market_world import account, founded
 from tests.ledger.market.trading import salt
 from tests.ledger.small_market import altered, key

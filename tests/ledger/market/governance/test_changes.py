@@ -8,13 +8,13 @@ from unittest.mock import Mock
 import pytest
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.governance.changes import try_changes
+from p2pledger.ledger.market.features.governance.changes import try_changes
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives import changes as to
-from p2pledger.primitives.changes import Default, Method, Question
-from p2pledger.primitives.forms import form_of
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.market import changes as to
+from p2pledger.primitives.market.changes import Default, Method, Question
 from p2pledger.primitives.market.parties import DropPermission, Effect, RoleNumber, SetPermission
-from p2pledger.primitives.transactions import Transfer
+from p2pledger.primitives.schema.forms import form_of
 from tests.ledger.market.governance.council import VOTERS, accept, council, enact, proposal, propose, rules, told
 from tests.ledger.market.market_world import BOND, DAY_MS, START_MS, account
 from tests.ledger.market.trading import calendar

@@ -6,9 +6,14 @@ from itertools import pairwise, permutations, product
 
 import pytest
 
-from p2pledger.ledger.market.governance.count import condorcet_cycle, preferences_of, schulze_winners, verdict_of
-from p2pledger.primitives.changes import Default, Method, Question, SetVotingRule
-from p2pledger.primitives.governance_statements import VoterLine
+from p2pledger.ledger.market.features.governance.count import (
+    condorcet_cycle,
+    preferences_of,
+    schulze_winners,
+    verdict_of,
+)
+from p2pledger.primitives.market.changes import Default, Method, Question, SetVotingRule
+from p2pledger.primitives.responses.governance import VoterLine
 
 RANKED = SetVotingRule(Question.PARAMETERS, Method.RANKED, threshold=50)
 

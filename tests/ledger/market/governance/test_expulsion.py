@@ -7,9 +7,8 @@ import pytest
 from p2pledger.ledger.market.conditions.custody import allocated, entitlement
 from p2pledger.ledger.market.conditions.membership import WIND_DOWN
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives import changes as to
-from p2pledger.primitives.credit_statements import CheckVerdict
-from p2pledger.primitives.forms_text import NAMES
+from p2pledger.primitives.chain.transactions import SetPolicy, Transfer
+from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import CastVote, PortAccount, PortHolding
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
@@ -17,8 +16,9 @@ from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, RoleNumber, Tier
 from p2pledger.primitives.market.recovery import OrderRecovery, SetRecovery, StartRecovery
+from p2pledger.primitives.notation.operations import NAMES
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import SetPolicy, Transfer
+from p2pledger.primitives.responses.credit import CheckVerdict
 from tests.ledger.market.governance.council import VOTERS, YES, council, enact, proposal, propose, rules, status, vote
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, account, opened, with_money
 from tests.ledger.market.trading import TODAY, affirm, dvp, instruct, lock, matched, offer, salt

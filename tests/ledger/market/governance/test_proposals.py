@@ -6,12 +6,12 @@ import pytest
 
 from p2pledger.ledger.market.holdings.due import Due, DueKind, due_key, next_due_ms
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives import changes as to
-from p2pledger.primitives.changes import Default, Method, Question
-from p2pledger.primitives.governance_statements import Proposals
+from p2pledger.primitives.market import changes as to
+from p2pledger.primitives.market.changes import Default, Method, Question
 from p2pledger.primitives.market.governance import CastVote, Option, WithdrawProposal
 from p2pledger.primitives.market.parties import RoleNumber
-from p2pledger.primitives.statements import Tasks
+from p2pledger.primitives.responses.governance import Proposals
+from p2pledger.primitives.responses.views import Tasks
 from tests.ledger.market.governance.council import (
     ABSTAIN,
     NO,

@@ -8,22 +8,22 @@ from copy import copy
 from functools import cache
 from typing import Any, TypeVar
 
-from p2pledger.ledger.market.dealings.instructions import Settlement
-from p2pledger.ledger.market.dealings.netting.cycles import Brings, CycleRow, Gives, Phase, Short
+from p2pledger.ledger.market.features.netting.cycles import Brings, CycleRow, Gives, Phase, Short
+from p2pledger.ledger.market.features.settlement.rows import Settlement
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.market.reading.views import view
+from p2pledger.ledger.market.overview.views import view
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Holding
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.netting_statements import CycleLegs, CycleLine, CycleNets
-from p2pledger.primitives.rates import BILLION, NO_RATE
-from p2pledger.primitives.statements import unpack
-from p2pledger.primitives.transactions import Issue, Transfer
+from p2pledger.primitives.responses.netting import CycleLegs, CycleLine, CycleNets
+from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.ledger.market.market_world import BOND, CASH, SHARE, World, account, founded
 from tests.ledger.market.trading import TODAY, at, calendar, dvp, instruct, state
 from tests.ledger.small_market import key

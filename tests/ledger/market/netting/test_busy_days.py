@@ -9,12 +9,11 @@ import pytest
 
 from p2pledger.ledger.market.conditions.holders import HolderSum, miscounts
 from p2pledger.ledger.market.conditions.markets import MarketRow
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, legs_of
-from p2pledger.ledger.market.dealings.netting.cycles import Brings, Gives, Net, Short
+from p2pledger.ledger.market.features.netting.cycles import Brings, Gives, Net, Short
+from p2pledger.ledger.market.features.orders.invariants import check_orders
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
-from p2pledger.ledger.market.reading.checks import check_orders
-from p2pledger.primitives.dates import DAY_MS
-from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import credit, fails
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.instructions import Cancel, SetHold
@@ -22,7 +21,8 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault, NettingMode
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.transactions import Transfer
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, World, account, with_money
 from tests.ledger.market.netting.house import NET, PEOPLE, SSE, house, join, publish, run, traded

@@ -15,10 +15,11 @@ from p2pledger import core
 from p2pledger.ledger.books import Written
 from p2pledger.ledger.market.conditions.corporate_actions import Entitled
 from p2pledger.ledger.market.conditions.holders import HolderSum, miscounts
-from p2pledger.ledger.market.dealings.netting.cycles import Phase
-from p2pledger.ledger.market.reading.checks import check_escrows, check_orders
-from p2pledger.ledger.market.reading.views import NoView
+from p2pledger.ledger.market.features.netting.cycles import Phase
+from p2pledger.ledger.market.features.orders.invariants import check_escrows, check_orders
+from p2pledger.ledger.market.overview.views import NoView
 from p2pledger.ledger.report import movements
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
@@ -32,9 +33,8 @@ from p2pledger.primitives.market.netting import (
 )
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
-from p2pledger.primitives.netting_statements import CycleLegs, CycleNets, NettingMarket
-from p2pledger.primitives.statements import InstructionReasons, Tasks
-from p2pledger.primitives.transactions import Issue, Transfer
+from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, NettingMarket
+from p2pledger.primitives.responses.views import InstructionReasons, Tasks
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, account

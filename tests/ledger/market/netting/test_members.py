@@ -9,9 +9,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.dealings.instructions import legs_of
-from p2pledger.ledger.market.dealings.netting.defaults import CLOSED_OUT
-from p2pledger.ledger.market.dealings.netting.novation import NOVATED, side_id
+from p2pledger.ledger.market.features.netting.defaults import CLOSED_OUT
+from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.ledger.market.features.settlement.rows import legs_of
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.netting import (
     DeclareDefault,
@@ -22,9 +23,8 @@ from p2pledger.primitives.market.netting import (
     WithdrawCover,
 )
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.netting_statements import Losses
-from p2pledger.primitives.statements import Tasks
-from p2pledger.primitives.transactions import Issue
+from p2pledger.primitives.responses.netting import Losses
+from p2pledger.primitives.responses.views import Tasks
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, SHARE, World, account
 from tests.ledger.market.netting.house import (

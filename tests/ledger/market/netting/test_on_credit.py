@@ -3,10 +3,10 @@
 import pytest
 
 from p2pledger.ledger.tables import Holding
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, ReserveUnits
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.netting import NettingMode
-from p2pledger.primitives.transactions import Issue
 from tests.ledger.market.credit_world import ALICE, BOB, SSE, figures, grant
 from tests.ledger.market.market_world import BOND, CASH
 from tests.ledger.market.netting.house import audited, house, is_settled, join, run, trade

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.limits import LimitRow, limit_key
-from p2pledger.ledger.market.dealings.commitments import CommitmentRow, Position
-from p2pledger.ledger.market.dealings.credit import UseRow
-from p2pledger.ledger.market.dealings.instructions import LegRow, require_instruction
+from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
+from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
+from p2pledger.ledger.market.features.settlement.rows import LegRow, require_instruction
 from p2pledger.ledger.market.holdings.due import Due, DueKind
-from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, ReleaseUnits, ReserveUnits, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin, Settle
 from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account
 
 if TYPE_CHECKING:

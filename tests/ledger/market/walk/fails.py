@@ -5,16 +5,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.dealings.fails.parts import Pieces
-from p2pledger.ledger.market.dealings.fails.penalty_rows import Mandate, Penalty
-from p2pledger.ledger.market.dealings.instructions import Settlement, legs_of
-from p2pledger.primitives.forms import Operation
+from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
+from p2pledger.ledger.market.features.settlement.rows import Settlement, legs_of
 from p2pledger.primitives.market import fails
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.rates import read_rate
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, account
 from tests.ledger.market.trading import calendar
 

@@ -3,12 +3,12 @@
 from dataclasses import replace
 
 from p2pledger.ledger.market.conditions.membership import is_expelled
-from p2pledger.ledger.market.governance.rows import operator_at
-from p2pledger.primitives import changes as to
+from p2pledger.ledger.market.features.governance.rows import operator_at
+from p2pledger.primitives.chain.transactions import Lock, Transfer
+from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import CastVote, Decree, PortAccount, PortHolding, Propose, WithdrawProposal
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.names import account_of_key
-from p2pledger.primitives.transactions import Lock, Transfer
 from tests.ledger.market.governance.council import option
 from tests.ledger.market.market_world import BOND, DAY_MS, account
 from tests.ledger.market.walk.stage import NODES, opened

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from p2pledger.ledger.market.dealings.drafts import DraftRow
-from p2pledger.ledger.market.dealings.recovery import RecoveryRow
-from p2pledger.primitives.forms import Operation
+from p2pledger.ledger.market.features.drafts.rules import DraftRow
+from p2pledger.ledger.market.features.recovery.rules import RecoveryRow
+from p2pledger.primitives.chain.transactions import Transfer, decode_operation
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encoded
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.transactions import Transfer, decode_operation
+from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.market_world import CASH, DAY_MS, account
 from tests.ledger.small_market import key
 

@@ -15,16 +15,16 @@ from typing import TYPE_CHECKING
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, OpenAction, payment_for
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member, market_of
-from p2pledger.ledger.market.dealings.netting.cover import Debt
-from p2pledger.ledger.market.dealings.netting.cycles import Net, cycle_id
-from p2pledger.ledger.market.dealings.netting.defaults import DefaultRow, default_id
-from p2pledger.primitives.forms import Operation
+from p2pledger.ledger.market.features.netting.cover import Debt
+from p2pledger.ledger.market.features.netting.cycles import Net, cycle_id
+from p2pledger.ledger.market.features.netting.defaults import DefaultRow, default_id
 from p2pledger.primitives.market import netting
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account
 from tests.ledger.market.trading import calendar
 

@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.published import PublishedValue, published_key
-from p2pledger.ledger.market.dealings.repo.rows import AgreementRow, DebtRow, RepoRow
+from p2pledger.ledger.market.features.repo.rows import AgreementRow, DebtRow, RepoRow
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.forms import Operation
 from p2pledger.primitives.market import repos
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.repos import RepoKind, agreement_id
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.rates import read_rate
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account
 
 if TYPE_CHECKING:

@@ -25,10 +25,10 @@ from p2pledger.ledger.market.conditions.claims import Claim, Trusted
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.ledger.market.conditions.instruments import InstrumentRow
 from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus
-from p2pledger.ledger.market.dealings.contracts import ContractRow, pledges_of
-from p2pledger.ledger.market.dealings.escrow import EscrowRow, EscrowStatus
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, Matched, Processing, participants_of
-from p2pledger.ledger.market.dealings.payments import Payment, PaymentStatus
+from p2pledger.ledger.market.features.contracts.execution import ContractRow, pledges_of
+from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Matched, Processing, participants_of
 from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.rule import Refused
@@ -36,12 +36,12 @@ from p2pledger.ledger.rules_in_force import RulesRow
 from p2pledger.ledger.tables import Asset, Table
 from p2pledger.ledger.tables import Lock as LockRow
 from p2pledger.ledger.tables import Stake as StakeRow
-from p2pledger.primitives import forms
-from p2pledger.primitives import transactions as tx
-from p2pledger.primitives.capacity import AttestLatency
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.dates import day_text
-from p2pledger.primitives.forms import Operation, operation_name
 from p2pledger.primitives.market import (
     actions,
     contracts,
@@ -77,9 +77,9 @@ from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
 from p2pledger.primitives.names import AssetKind, account_of_key, account_opened, asset_id, asset_text, isin_is_valid
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.rules import ActivateRules
-from p2pledger.primitives.validators import Validator
-from p2pledger.primitives.votes import Vote, VoteKind
+from p2pledger.primitives.schema import forms
+from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.text.dates import day_text
 from tests.ledger.market.market_world import (
     BASE_CASH,
     BOND,

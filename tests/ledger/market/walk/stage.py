@@ -30,16 +30,26 @@ from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.market.conditions.money import Money as MoneyRow
 from p2pledger.ledger.market.conditions.orders import orders_over
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, IsoReason, Settlement, legs_of, principal_of
-from p2pledger.ledger.market.dealings.links import check_registers
-from p2pledger.ledger.market.dealings.settlement import simulate_settlement
+from p2pledger.ledger.market.features.links.rules import check_registers
+from p2pledger.ledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    Settlement,
+    legs_of,
+    principal_of,
+)
+from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind, next_due_ms
 from p2pledger.ledger.queries import check_conservation, check_native, rows
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome, execute_block, simulate
-from p2pledger.primitives.blocks import Header, sign_batch
-from p2pledger.primitives.genesis import Genesis, Member, Money, Register, Stake
+from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.blocks import Header, sign_batch
+from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import LockInstruction
 from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus, SetVenue
@@ -47,12 +57,8 @@ from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.money import Attest, AuthoriseMoney, MoneyKind
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.names import AssetKind, account_opened, asset_id, stake_id
-from p2pledger.primitives.parameters import Parameters
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.rules import FIRST_RULES
-from p2pledger.primitives.transactions import Define, Issue, Open, Operation, Transaction, Transfer
-from p2pledger.primitives.validators import Validator
 from tests.ledger.market.market_world import (
     BASE_CASH,
     BOND,

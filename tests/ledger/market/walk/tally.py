@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.receipts import Receipt
-from p2pledger.primitives.forms import Operation, operation_name
+from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.transactions import OPERATIONS
+from p2pledger.primitives.schema.forms import Operation, operation_name
 
 BEYOND = {
     Reason.RESTRICTED: "no rule refuses so any more: what flags forbid, guards refuse by reasons of their own",

@@ -1,7 +1,7 @@
 """A short walk that dwells on limits and committed positions."""
 
-from p2pledger.primitives.forms import operation_name
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
+from p2pledger.primitives.schema.forms import operation_name
 from tests.ledger.market.market_world import DAY_MS
 from tests.ledger.market.walk.room import KINDS, SeededDice
 from tests.ledger.market.walk.tally import Tally

@@ -15,7 +15,7 @@ from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
-from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.walk.room import KINDS, SeededDice
 from tests.ledger.market.walk.stage import ENGINES
 from tests.ledger.market.walk.tally import Tally

@@ -1,7 +1,7 @@
 """A short walk that dwells on netting."""
 
-from p2pledger.primitives.forms import operation_name
 from p2pledger.primitives.market.netting import NETTING_OPERATIONS, CloseCycle, JoinMarket
+from p2pledger.primitives.schema.forms import operation_name
 from tests.ledger.market.walk.room import KINDS, SeededDice
 from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from p2pledger.primitives.forms import Operation
+from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.walk.room import KINDS, Dice, Room, SeededDice
 from tests.ledger.market.walk.stage import ENGINES, Stage, founded
 from tests.ledger.market.walk.tally import Tally

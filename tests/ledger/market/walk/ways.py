@@ -44,24 +44,24 @@ from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.conditions.money import Money
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.conditions.parties import accounts_of
-from p2pledger.ledger.market.dealings.commitments import Position
-from p2pledger.ledger.market.dealings.contracts import ContractRow, MarginRow
-from p2pledger.ledger.market.dealings.escrow import EscrowRow
-from p2pledger.ledger.market.dealings.instructions import InstructionRow, LegRow
-from p2pledger.ledger.market.dealings.market_claims import MarketClaim
-from p2pledger.ledger.market.dealings.offers import OfferRow
-from p2pledger.ledger.market.dealings.payments import Payment, PaymentStatus, queue_of
+from p2pledger.ledger.market.features.contracts.execution import ContractRow, MarginRow
+from p2pledger.ledger.market.features.escrow.rules import EscrowRow
+from p2pledger.ledger.market.features.offers.rules import OfferRow
+from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus, queue_of
+from p2pledger.ledger.market.features.settlement.credit.commitments import Position
+from p2pledger.ledger.market.features.settlement.market_claims import MarketClaim
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import Holding, Lock, Table
+from p2pledger.primitives.chain.transactions import Issue, Operation, Redeem, Release, Transfer
+from p2pledger.primitives.chain.transactions import Lock as LockUnits
 from p2pledger.primitives.market import actions, contracts, escrow, instructions, links, money, offers, orders
 from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, ReserveUnits
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.transactions import Issue, Operation, Redeem, Release, Transfer
-from p2pledger.primitives.transactions import Lock as LockUnits
 from tests.ledger.market.walk import fails, netting, repos
 
 FREE, LOCKED, SETTLING, ESCROWED, PENDING, PAID_IN, PLEDGED, COMMITTED = Bucket

@@ -1,0 +1,1 @@
+"""Bilateral ACTUS contracts that the ledger executes, with collateral and variation margin."""

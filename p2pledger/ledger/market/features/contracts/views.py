@@ -1,0 +1,113 @@
+"""What a party has agreed upon: its contracts, how far they have come, and whom they wait for."""
+
+from __future__ import annotations
+
+from p2pledger.contracts.running import State
+from p2pledger.ledger.market.features.contracts.execution import (
+    ContractOf,
+    ContractRow,
+    ContractStatus,
+    MarginRow,
+    pledges_of,
+)
+from p2pledger.ledger.market.features.contracts.terms import running
+from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.views import ContractLine, Contracts, UnitsLine
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import day_text, time_text
+
+__all__ = ["contract", "contracts", "margin_needs", "needed_by", "untold_text"]
+
+
+def contracts(read: Reading, fields: Fields) -> Contracts:
+    """The contracts of a party's accounts that have not ended, the next to be due first."""
+    accounts = read.accounts_for("the contracts of", fields.binary("party", 32))
+    names = {key[33:65] for account in accounts for key, _ in read.books.rows(ContractOf, ContractOf.prefix(account))}
+    found = [(name, row) for name in names if (row := _row(read, name)) is not None and not row.ended_ms]
+    found.sort(key=lambda each: (each[1].next_ms, each[0]))
+    return Contracts(tuple(accounts), tuple([_line(read, *each) for each in found[:PAGE]]))
+
+
+def contract(read: Reading, fields: Fields) -> Contracts:
+    """One contract, ended or not; told to those who may read one of its sides."""
+    identifier = fields.binary("contract", 32)
+    row = _row(read, identifier)
+    if row is None:
+        raise NoView("unknown_contract", "there is no such contract")
+    read.scope.require("the contract with", [row.terms.by, row.terms.other])
+    return Contracts((), (_line(read, identifier, row),))
+
+
+def _row(read: Reading, identifier: bytes) -> ContractRow | None:
+    return read.books.row(ContractRow, ContractRow.key(identifier))
+
+
+def _line(read: Reading, identifier: bytes, row: ContractRow) -> ContractLine:
+    agreed = row.terms
+    return ContractLine(
+        identifier,
+        agreed.by,
+        agreed.other,
+        agreed.terms,
+        agreed.publishers,
+        row.state,
+        row.exercised,
+        row.status.name.lower(),
+        row.next_ms,
+        tuple([UnitsLine(each.payer, each.asset, read.decimals(each.asset), each.amount) for each in row.owed]),
+        tuple(
+            [
+                UnitsLine(account, asset, read.decimals(asset), amount)
+                for account, asset, amount in pledges_of(read.books, identifier)
+                if amount
+            ]
+        ),
+        _next(read, row),
+    )
+
+
+def _next(read: Reading, row: ContractRow) -> str:
+    if row.ended_ms:
+        return ""
+    is_running = row.status is ContractStatus.RUNNING
+    own = f"it goes on by itself at {time_text(row.next_ms)}" if is_running else needed_by(read, row)[1]
+    margin = read.books.row(MarginRow, MarginRow.key(row.terms.id))
+    return own if margin is None else f"{own}; {margin_needs(read, row, margin)[1]}"
+
+
+def untold_text(read: Reading, publishers: tuple[bytes, ...], what: str, next_ms: int) -> str:
+    """Who has to publish which value."""
+    names = " or ".join(map(read.called, publishers))
+    return f"{names} has to publish {what}; the ledger tries again at {time_text(next_ms)}"
+
+
+def margin_needs(read: Reading, row: ContractRow, margin: MarginRow) -> tuple[set[bytes], str]:
+    """Whom a margin agreement waits for, and what they have to do."""
+    if margin.untold:
+        return set(row.terms.publishers), untold_text(read, row.terms.publishers, margin.untold, margin.next_ms)
+    for call in margin.call:
+        amount = f"{amount_text(call.amount, read.decimals(call.asset))} {asset_text(call.asset)}"
+        until = f"or defaults on {day_text(margin.default_day)}"
+        return {call.payer}, f"margin call: {read.called(call.payer)} has to cover {amount} more, {until}"
+    return set(), f"margin is valued at {time_text(margin.next_ms)}"
+
+
+def needed_by(read: Reading, row: ContractRow) -> tuple[set[bytes], str]:
+    """Whom a contract waits for, and what they have to do."""
+    again = f"the ledger tries again at {time_text(row.next_ms)}"
+    if row.owed:
+        owed = "; ".join(
+            f"{read.called(each.payer)} has to pay {amount_text(each.amount, read.decimals(each.asset))} "
+            f"{asset_text(each.asset)}"
+            for each in row.owed
+        )
+        return {each.payer for each in row.owed}, f"{owed}; {again}"
+    state = State.decode(row.state)
+    try:
+        running(read.books, row.terms, row.exercised, state.time).step(state)
+    except InvalidInput as error:
+        return set(row.terms.publishers), untold_text(read, row.terms.publishers, error.what, row.next_ms)
+    return set(), again

@@ -1,0 +1,1 @@
+"""Corporate actions: coupons, dividends, redemptions and bond servicing."""

@@ -1,0 +1,443 @@
+"""Servicing: an instrument pays its holders by itself, whether there are ten of them or a hundred thousand.
+
+    announced     by the issuer and the keeper of the register; corrected or withdrawn until its record day ends
+    recording     the holders are written down as they were then (``conditions/corporate_actions.py``)
+    recorded      what each gets is known, and what all get; the issuer pays it in, if he has not yet
+    paying        from the settlement time of the payment day on, holder after holder
+    paid          what was left over is the issuer's again. Who got how much is kept for 20 business days, for the
+                  market claims of trades that settle late (``settlement/market_claims.py``)
+
+A redemption needs no holders written down (``redemption.py``). A bond can announce by itself (``bonds.py``).
+
+What the issuer pays in leaves his free money for the bucket PAID_IN, under the action's identifier: from then on it is
+there for the holders, and no order over the issuer stops it. If it is not there on the payment day, nobody is paid, for
+then some would get all and others nothing. The action waits, and pays in the block after the money has come.
+
+Writing down and paying are due work in pieces, which share the budget of each block with all else that is due. A piece
+writes into the state how far it has come. So it makes no difference where a block ends, or a node is started again,
+and nobody is paid twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.ledger.market.conditions.corporate_actions import (
+    ActionOf,
+    ActionRow,
+    ActionStatus,
+    Entitled,
+    OpenAction,
+    RecordDay,
+    holders_behind,
+    open_actions_of,
+    part_for,
+    payment_for,
+    put_action,
+    require_action,
+    set_claim_days,
+    write_down,
+)
+from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.ledger.market.conditions.omnibus import credit_customer
+from p2pledger.ledger.market.conditions.parties import same_party
+from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
+from p2pledger.ledger.market.features.corporate_actions.redemption import next_round_ms, redeem_next
+from p2pledger.ledger.market.features.settlement.market_claims import claims_end_ms
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
+from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.ledger.market.holdings.flags import set_asset_flag
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.move import move
+from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
+from p2pledger.ledger.tables import AssetFlag, register_of
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.actions import (
+    ActionKind,
+    AnnounceAction,
+    FundAction,
+    Rounding,
+    ServiceBond,
+    WithdrawAction,
+)
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+
+__all__ = [
+    "RULES",
+    "announce",
+    "has_room",
+    "issuer_and_keeper",
+    "pay_holders",
+    "record_holders",
+    "require_issuer",
+    "require_redeemable",
+    "row_of",
+    "withdraw_drawn",
+]
+
+_PIECE: Final = 128
+"""Holders that one item of due work looks at."""
+_MOST_AT_ONCE: Final = 64
+"""Open corporate actions of one asset: each movement may have to write into all of them."""
+
+
+_EVERYBODY: Final = b"\xff" * 32
+"""No account is behind this one."""
+
+
+def issuer_and_keeper(books: Books, terms: AnnounceAction | ServiceBond) -> Iterator[bytes]:
+    """Who signs for what an asset pays."""
+    yield terms.by
+    register = books.register(register_of(terms.asset))
+    if register is None:
+        raise Refused(Reason.UNKNOWN_REGISTER)
+    yield register.depository
+
+
+def require_issuer(books: Books, terms: AnnounceAction | ServiceBond) -> None:
+    if not same_party(books, terms.by, require_asset(books, terms.asset).issuer):
+        raise Refused(Reason.NOT_PERMITTED, rule="the issuer announces what his asset pays")
+
+
+def require_redeemable(books: Books, asset: bytes) -> None:
+    row = require_asset(books, asset)
+    if row.kind is AssetKind.MONEY:
+        raise Refused(Reason.BAD_ACTION, rule="money is no bond")
+    if row.flags & AssetFlag.MATURED:
+        raise Refused(Reason.BAD_ACTION, rule="it has matured")
+
+
+def _has_other_redemption(books: Books, terms: AnnounceAction) -> bool:
+    others = (require_action(books, each) for each in open_actions_of(books, terms.asset) if each != terms.id)
+    return any(other.terms.kind is ActionKind.REDEMPTION for other in others)
+
+
+def has_room(books: Books, asset: bytes) -> bool:
+    """Whether one more action of the asset may be open."""
+    return len(open_actions_of(books, asset)) < _MOST_AT_ONCE
+
+
+def row_of(terms: AnnounceAction, calendar: CalendarRow) -> ActionRow:
+    """A new action, with its days as times."""
+    record_ms, ex_ms = calendar.time_ms(terms.record_day + 1, 0), calendar.time_ms(terms.first_ex_day, 0)
+    return ActionRow(terms, record_ms, calendar.settlement_ms(terms.payment_day), ex_ms)
+
+
+def announce(books: Books, row: ActionRow) -> None:
+    """Writes an action that was judged, and puts its record day into the queue."""
+    identifier, asset = row.terms.id, row.terms.asset
+    books.put(ActionOf, ActionOf.key(asset, identifier), ActionOf())
+    books.put(OpenAction, OpenAction.key(asset, identifier), OpenAction())
+    put_action(books, identifier, row)
+    set_claim_days(books, asset)
+    books.put(RecordDay, RecordDay.key(row.record_ms.to_bytes(8, "big"), identifier), RecordDay())
+    schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
+
+
+def _withdraw(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, operation: int) -> None:
+    """Ends an action whose record day has not ended."""
+    _forget_record_day(books, identifier, row)
+    _end(books, place, identifier, row, ActionStatus.WITHDRAWN, operation)
+
+
+def withdraw_drawn(books: Books, place: BlockContext, asset: bytes, operation: int) -> None:
+    """Withdraws what a bond's terms have announced, unless its record day has ended."""
+    for identifier in open_actions_of(books, asset):
+        row = require_action(books, identifier)
+        if row.is_drawn and row.status is ActionStatus.ANNOUNCED:
+            _withdraw(books, place, identifier, row, operation)
+
+
+class AnnounceActionRule:
+    """Announces what an asset pays to its holders, or corrects that.
+
+    who may     an account of the issuer's party, with the asset's depository
+    signed by   by, then the asset's depository
+    needs       the asset, and money; terms that fit each other; a record day that has not ended, and a later payment
+                day that is a business day of the calendar; of an action that was announced before the same asset and,
+                if something was paid in, the same money; an ex day that is still to come; at most 64 open actions of
+                the asset, which are open until 20 business days after their holders were paid; for a redemption a
+                security without another one, and an amount without a rate that is rounded down
+    changes     the corporate action; its record day is in the queue
+    refuses     (unknown_register), not_permitted, unknown_asset, wrong_money, unknown_calendar, action_closed,
+                bad_action (naming what does not fit)
+    """
+
+    def must_sign(self, books: Books, operation: AnnounceAction) -> Iterator[bytes]:
+        yield from issuer_and_keeper(books, operation)
+
+    def execute(self, books: Books, operation: AnnounceAction, place: BlockContext) -> None:
+        identifier, asset = operation.id, operation.asset
+        permissions.require(books, place, operation.by, operation.code, asset=asset)
+        require_issuer(books, operation)
+        if require_asset(books, operation.money).kind is not AssetKind.MONEY:
+            raise Refused(Reason.WRONG_MONEY)
+        calendar = require_calendar(books, operation.calendar)
+        row = row_of(operation, calendar)
+        before = books.row(ActionRow, ActionRow.key(identifier))
+        if before is not None:
+            _require_announced(before)
+        _require_sound(row, calendar, place)
+        _require_ex_day(row, before, place)
+        if operation.kind is ActionKind.REDEMPTION:
+            _require_redemption(books, operation)
+        if before is None:
+            if not has_room(books, asset):
+                raise Refused(Reason.BAD_ACTION, rule=f"{_MOST_AT_ONCE} others of the asset are open")
+        else:
+            if asset != before.terms.asset or (before.paid_in and operation.money != before.terms.money):
+                raise Refused(Reason.BAD_ACTION, rule="another asset, or other money than was paid in")
+            _forget_record_day(books, identifier, before)
+            row = replace(row, paid_in=before.paid_in, is_drawn=before.is_drawn)
+        announce(books, row)
+
+
+def _require_sound(row: ActionRow, calendar: CalendarRow, place: BlockContext) -> None:
+    terms = row.terms
+
+    def require(fits: bool, what: str) -> None:
+        if not fits:
+            raise Refused(Reason.BAD_ACTION, rule=what)
+
+    require(terms.asset != terms.money, "money that pays itself")
+    require(bool(terms.per and terms.amount), "an amount of nothing, or for nothing")
+    require(bool(terms.days) == bool(terms.year_days), "days without a year, or a year without days")
+    require(row.record_ms > place.time_ms, "the record day has ended")
+    require(terms.payment_day > terms.record_day, "the payment day is not after the record day")
+    require(calendar.is_business_day(terms.payment_day), calendar.next_open(terms.payment_day, place.time_ms))
+
+
+def _require_ex_day(row: ActionRow, before: ActionRow | None, place: BlockContext) -> None:
+    """Trades are judged by it from the moment on in which it begins."""
+    terms = row.terms
+    if terms.ex_day and terms.kind is not ActionKind.DIVIDEND:
+        raise Refused(Reason.BAD_ACTION, rule="an ex day, and no dividend")
+    if terms.first_ex_day > terms.record_day + 1:
+        raise Refused(Reason.BAD_ACTION, rule="the ex day is more than a day after the record day")
+    if before is not None and (before.terms.kind, before.ex_ms) == (terms.kind, row.ex_ms):
+        return
+    if min(row.ex_ms, row.ex_ms if before is None else before.ex_ms) <= place.time_ms:
+        raise Refused(Reason.BAD_ACTION, rule="the ex day has begun")
+
+
+def _require_redemption(books: Books, terms: AnnounceAction) -> None:
+    """Units still change hands while they are redeemed: only if it is rounded down is the money enough for all."""
+    require_redeemable(books, terms.asset)
+    if terms.year_days or terms.rounding is not Rounding.DOWN:
+        raise Refused(Reason.BAD_ACTION, rule="a redemption has no rate, and is rounded down")
+    if _has_other_redemption(books, terms):
+        raise Refused(Reason.BAD_ACTION, rule="another redemption is announced: withdraw it first")
+
+
+def _require_announced(row: ActionRow) -> None:
+    if row.status is not ActionStatus.ANNOUNCED:
+        raise Refused(Reason.ACTION_CLOSED, rule=f"it is {row.status.name.lower()}")
+
+
+def _forget_record_day(books: Books, identifier: bytes, row: ActionRow) -> None:
+    books.put(RecordDay, RecordDay.key(row.record_ms.to_bytes(8, "big"), identifier), None)
+    unschedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
+
+
+class WithdrawActionRule:
+    """Withdraws what was announced.
+
+    who may     the issuer, with the asset's depository
+    signed by   who announced it, then the asset's depository
+    needs       a corporate action whose record day has not ended
+    changes     it is withdrawn; what was paid in is free again
+    refuses     (unknown_action), not_permitted, action_closed
+    """
+
+    def must_sign(self, books: Books, operation: WithdrawAction) -> Iterator[bytes]:
+        yield from issuer_and_keeper(books, require_action(books, operation.action).terms)
+
+    def execute(self, books: Books, operation: WithdrawAction, place: BlockContext) -> None:
+        identifier, row = operation.action, require_action(books, operation.action)
+        permissions.require(books, place, row.terms.by, operation.code, asset=row.terms.asset)
+        _require_announced(row)
+        _withdraw(books, place, identifier, row, operation.code)
+
+
+class FundActionRule:
+    """Pays in what the holders of an asset are to get.
+
+    who may     the issuer
+    signed by   who announced it
+    needs       a corporate action that is not being paid yet; its money, free in the account that announced it
+    changes     the amount moves from free to paid in; if the payment day has come and nothing is missing any more, the
+                holders are paid from the next block on
+    refuses     (unknown_action), not_permitted, action_closed, wrong_money, zero_amount, insufficient_free, the guards
+    """
+
+    def must_sign(self, books: Books, operation: FundAction) -> Iterator[bytes]:
+        yield require_action(books, operation.action).terms.by
+
+    def execute(self, books: Books, operation: FundAction, place: BlockContext) -> None:
+        identifier, row = operation.action, require_action(books, operation.action)
+        payer, money, amount = row.terms.by, row.terms.money, operation.amount
+        permissions.require(books, place, payer, operation.code, asset=money, amount=amount)
+        if row.status > ActionStatus.RECORDED:
+            raise Refused(Reason.ACTION_CLOSED, rule=f"it is {row.status.name.lower()}")
+        if operation.money != money:
+            raise Refused(Reason.WRONG_MONEY)
+        require_amount(amount)
+        row = _pay_in(books, place, identifier, row, amount, operation.code)
+        if row.status is ActionStatus.RECORDED and not row.missing:
+            schedule(books, max(row.pay_ms, place.time_ms), DueKind.PAY_HOLDERS, identifier)
+
+
+def _pay_in(
+    books: Books, place: BlockContext, identifier: bytes, row: ActionRow, amount: int, operation: int
+) -> ActionRow:
+    payer, spot = row.terms.by, Spot(Bucket.PAID_IN, identifier)
+    move(books, place, Movement(row.terms.money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, operation))
+    row = replace(row, paid_in=row.paid_in + amount)
+    put_action(books, identifier, row)
+    return row
+
+
+# By itself ------------------------------------------------------------------------------------------------------------
+
+
+def _piece(place: BlockContext) -> int:
+    return min(_PIECE, place.spec.parameters.due_per_block)
+
+
+def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Due work: writes down the next holders, as they were when the record day ended. The cost is their number."""
+    row = require_action(books, reference)
+    if row.status is not ActionStatus.RECORDING:
+        return 1
+    asset, piece = row.terms.asset, _piece(place)
+    holdings = list(islice(holders_behind(books, asset, row.recorded_to), piece))
+    for account, customer, units in holdings:
+        row = write_down(books, reference, row, account, units, customer)
+    if len(holdings) == piece:
+        put_action(books, reference, replace(row, recorded_to=holdings[-1][0] + holdings[-1][1]))
+        schedule(books, place.time_ms, DueKind.RECORD_HOLDERS, reference)
+        return piece
+    put_action(books, reference, replace(row, status=ActionStatus.RECORDED, recorded_to=_EVERYBODY))
+    others = [require_action(books, identifier) for identifier in open_actions_of(books, asset)]
+    if all(other.status is not ActionStatus.RECORDING for other in others):
+        set_asset_flag(books, asset, AssetFlag.RECORDED, False)
+    schedule(books, max(row.pay_ms, place.time_ms), DueKind.PAY_HOLDERS, reference)
+    return len(holdings)
+
+
+def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Due work: pays the next holders, and forgets them when no claims can come any more. The cost is their number."""
+    row = require_action(books, reference)
+    if row.status is ActionStatus.PAID:
+        return _forget_holders(books, place, reference, row)
+    if row.status is ActionStatus.RECORDED and _may_begin(books, place, reference, row):
+        row = replace(require_action(books, reference), status=ActionStatus.PAYING)
+        if row.terms.kind is ActionKind.REDEMPTION:  # Encumbered units outlive a call, but earn nothing after it.
+            withdraw_drawn(books, place, row.terms.asset, 0)
+    if row.status is not ActionStatus.PAYING:
+        return 1
+    if row.terms.kind is ActionKind.REDEMPTION:
+        return _redeem(books, place, reference, row)
+    terms, spot, piece = row.terms, Spot(Bucket.PAID_IN, reference), _piece(place)
+    after = Entitled.key(reference, row.paid_to) if row.paid_to else None
+    next_ones = list(islice(books.rows(Entitled, Entitled.prefix(reference), after), piece))
+    paid = row.paid
+    for key, entitled in next_ones:
+        account, customer = key[33:65], entitled.customer
+        got = part_for(terms, entitled.units) if customer else payment_for(terms, entitled.units)
+        books.put(Entitled, key, Entitled(entitled.units, got, customer, entitled.for_customers))
+        amount = got - entitled.for_customers
+        if amount:
+            cause = Cause.SETTLEMENT
+            move(books, place, Movement(terms.money, terms.by, spot, account, FREE_SPOT, amount, cause, 0))
+            paid += amount
+            if customer:
+                credit_customer(books, account, terms.money, customer, amount)
+    row = replace(row, paid=paid, holders=row.holders - len(next_ones))
+    if row.holders:
+        row = replace(row, paid_to=next_ones[-1][0][33:])
+        put_action(books, reference, row)
+        schedule(books, place.time_ms, DueKind.PAY_HOLDERS, reference)
+    else:
+        _end(books, place, reference, row, ActionStatus.PAID, 0)
+    return len(next_ones)
+
+
+def _redeem(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
+    """Each holder costs two movements."""
+    row, count = redeem_next(books, place, identifier, row, max(1, _piece(place) // 2))
+    if circulating(books, row.terms.asset):
+        put_action(books, identifier, row)
+        schedule(books, next_round_ms(books, place, row), DueKind.PAY_HOLDERS, identifier)
+    else:
+        _end(books, place, identifier, row, ActionStatus.PAID, 0)
+    return 2 * count
+
+
+def _forget_holders(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
+    end_ms, piece = claims_end_ms(books, row), _piece(place)
+    if place.time_ms < end_ms:
+        schedule(books, end_ms, DueKind.PAY_HOLDERS, identifier)
+        return 1
+    next_ones = list(islice(books.rows(Entitled, Entitled.prefix(identifier)), piece))
+    for key, _ in next_ones:
+        books.put(Entitled, key, None)
+    if len(next_ones) == piece:
+        schedule(books, place.time_ms, DueKind.PAY_HOLDERS, identifier)
+    else:
+        _close(books, identifier, row.terms.asset)
+    return len(next_ones)
+
+
+def _close(books: Books, identifier: bytes, asset: bytes) -> None:
+    books.put(OpenAction, OpenAction.key(asset, identifier), None)
+    set_claim_days(books, asset)
+
+
+def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> bool:
+    """Whether the holders are paid now. A day that was closed at short notice moves the payment to the next one; money
+    that is missing does when it comes (``FundActionRule``), or can be drawn."""
+    calendar = require_calendar(books, row.terms.calendar)
+    day = calendar.day_of(row.pay_ms)
+    following, _ = calendar.moved_on(day)
+    pay_ms = row.pay_ms if following == day else calendar.settlement_ms(following)
+    if pay_ms > place.time_ms:
+        put_action(books, identifier, replace(row, pay_ms=pay_ms))
+        schedule(books, pay_ms, DueKind.PAY_HOLDERS, identifier)
+        return False
+    if row.missing and row.is_drawn:
+        try:
+            row = _pay_in(books, place, identifier, row, row.missing, 0)
+        except Refused:
+            schedule(books, place.time_ms + RETRY_MS, DueKind.PAY_HOLDERS, identifier)
+    return not row.missing
+
+
+def _end(
+    books: Books, place: BlockContext, identifier: bytes, row: ActionRow, status: ActionStatus, operation: int
+) -> None:
+    """What is left of the money goes back to who paid it in."""
+    left, spot, payer = row.paid_in - row.paid, Spot(Bucket.PAID_IN, identifier), row.terms.by
+    row = replace(row, status=status, ended_ms=place.time_ms)
+    # The action has ended before its money is free, for an order may take that then.
+    put_action(books, identifier, row)
+    if status is ActionStatus.PAID:
+        schedule(books, claims_end_ms(books, row), DueKind.PAY_HOLDERS, identifier)
+    else:
+        _close(books, identifier, row.terms.asset)
+    if left:
+        move(books, place, Movement(row.terms.money, payer, spot, payer, FREE_SPOT, left, Cause.RETURN, operation))
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {AnnounceAction: AnnounceActionRule(), WithdrawAction: WithdrawActionRule(), FundAction: FundActionRule()}
+)

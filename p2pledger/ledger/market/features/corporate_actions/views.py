@@ -1,0 +1,154 @@
+"""What instruments pay: the corporate actions of an asset, and what a party is due from all of them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from p2pledger.ledger.market.conditions.corporate_actions import (
+    ActionRow,
+    ActionStatus,
+    Entitled,
+    OpenAction,
+    actions_of,
+    payment_for,
+    require_action,
+)
+from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.ledger.market.features.settlement.market_claims import claims_of
+from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.views import ActionLine, Actions, Income, IncomeLine
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.primitives.text.rates import rate_text
+
+__all__ = ["actions", "income", "lacking", "missing_text", "unpaid_actions"]
+
+
+def actions(read: Reading, fields: Fields) -> Actions:
+    """The corporate actions of an asset, the latest record day first, at most a page."""
+    asset = fields.binary("asset", 16)
+    if read.books.asset(asset) is None:
+        raise NoView("unknown_asset", f"there is no asset {asset_text(asset)}")
+    found = [(identifier, require_action(read.books, identifier)) for identifier in actions_of(read.books, asset)]
+    found.sort(key=lambda each: (-each[1].record_ms, each[0]))
+    return Actions(asset, tuple([_line(read, identifier, row) for identifier, row in found[:PAGE]]))
+
+
+def _line(read: Reading, identifier: bytes, row: ActionRow) -> ActionLine:
+    terms = row.terms
+    return ActionLine(
+        identifier,
+        terms.kind.name.lower(),
+        row.status.name.lower(),
+        read.decimals(terms.asset),
+        terms.per,
+        terms.money,
+        read.decimals(terms.money),
+        terms.amount,
+        f"{rate_text(terms.rate)} for {terms.days} / {terms.year_days} of a year" if terms.year_days else "",
+        terms.record_day,
+        row.pay_ms,
+        row.due,
+        row.paid_in,
+        row.paid,
+        row.holders,
+        _next(read, row),
+    )
+
+
+def _next(read: Reading, row: ActionRow) -> str:
+    """What happens next, for holders and issuer."""
+    is_redemption = row.terms.kind is ActionKind.REDEMPTION
+    match row.status:
+        case ActionStatus.ANNOUNCED if is_redemption:
+            return f"its units are exchanged for money from {time_text(row.pay_ms)} on"
+        case ActionStatus.PAYING if is_redemption:
+            left = amount_text(circulating(read.books, row.terms.asset), read.decimals(row.terms.asset))
+            return f"{left} units are left; each is paid at the first settlement time at which it is free"
+        case ActionStatus.ANNOUNCED:
+            return f"who holds it at the end of {day_text(row.terms.record_day)} is paid"
+        case ActionStatus.RECORDING:
+            return "its holders are being written down"
+        case ActionStatus.RECORDED if row.missing and (not row.is_drawn or row.pay_ms <= read.place.time_ms):
+            return missing_text(read, row)
+        case ActionStatus.RECORDED:
+            return f"all holders are paid from {time_text(row.pay_ms)} on"
+        case ActionStatus.PAYING:
+            return f"{row.holders:,} holders are still to be paid"
+    return ""
+
+
+def lacking(read: Reading, row: ActionRow) -> bool:
+    """Whether the issuer has to act: the ledger cannot draw what is missing. Only he may learn it in advance."""
+    if row.is_drawn and row.pay_ms > read.place.time_ms:
+        return row.missing > read.books.holding(row.terms.money, row.terms.by).free
+    return bool(row.missing)
+
+
+def missing_text(read: Reading, row: ActionRow) -> str:
+    """What the issuer has still to pay in, and what happens when he does."""
+    missing = f"{amount_text(row.missing, read.decimals(row.terms.money))} {asset_text(row.terms.money)}"
+    when = "at once" if row.pay_ms <= read.place.time_ms else f"from {time_text(row.pay_ms)} on"
+    return f"{read.called(row.terms.by)} has to pay in {missing} more; then all holders are paid {when}"
+
+
+def unpaid_actions(read: Reading) -> Iterator[tuple[bytes, ActionRow]]:
+    """Those that are neither paid nor withdrawn, by their identifiers, asset after asset."""
+    for key, _ in read.books.rows(OpenAction):
+        row = require_action(read.books, key[17:49])
+        if not row.ended_ms:
+            yield key[17:49], row
+
+
+def income(read: Reading, fields: Fields) -> Income:
+    """What the accounts of a party are due, the next payment first; before the record day ends, by what they hold.
+
+    What trades pass on is counted where it belongs.
+    """
+    party = fields.binary("party", 32)
+    accounts = read.accounts_for("the income of", party)
+    passed: Counter[tuple[bytes, bytes]] = Counter()
+    lines = []
+    for identifier, row, claim in claims_of(read.books):
+        if not row.ended_ms:
+            passed[identifier, claim.debtor] -= claim.units
+            passed[identifier, claim.creditor] += claim.units
+        elif claim.creditor in accounts and row.status is ActionStatus.PAID:
+            what = f"it was paid, and {read.called(claim.debtor)} has to pass it on"
+            lines.append(_income_line(read, identifier, row, claim.creditor, claim.units, what))
+    for identifier, row in unpaid_actions(read):
+        for account in accounts:
+            units = _units_due(read, identifier, row, account) + passed[identifier, account]
+            if units > 0:
+                lines.append(_income_line(read, identifier, row, account, units, _next(read, row)))
+    lines.sort(key=lambda line: (line.pay_ms, line.asset, line.account))
+    return Income(party, read.name(party), tuple(lines[:PAGE]))
+
+
+def _units_due(read: Reading, identifier: bytes, row: ActionRow, account: bytes) -> int:
+    """For how many units an account is still to be paid."""
+    written = read.books.row(Entitled, Entitled.key(identifier, account))
+    if written is not None:
+        return 0 if account <= row.paid_to else written.units
+    return 0 if account <= row.recorded_to else read.books.holding(row.terms.asset, account).total
+
+
+def _income_line(read: Reading, identifier: bytes, row: ActionRow, account: bytes, units: int, what: str) -> IncomeLine:
+    terms = row.terms
+    return IncomeLine(
+        account,
+        identifier,
+        terms.asset,
+        read.decimals(terms.asset),
+        units,
+        terms.money,
+        read.decimals(terms.money),
+        payment_for(terms, units),
+        row.pay_ms,
+        row.status is not ActionStatus.ANNOUNCED and terms.kind is not ActionKind.REDEMPTION,
+        what,
+    )

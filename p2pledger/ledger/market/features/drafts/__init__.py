@@ -1,0 +1,1 @@
+"""Posted drafts: transactions whose signatures are collected on the ledger."""

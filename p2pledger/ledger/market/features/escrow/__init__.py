@@ -1,0 +1,1 @@
+"""Escrow: units held for a beneficiary until conditions are met."""

@@ -1,0 +1,120 @@
+"""How a vote admits and expels members and readers, and changes roles."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.lookalikes import NameKind, require_distinct, take_name
+from p2pledger.ledger.market.conditions.membership import MemberRow, ReaderRow, is_expelled, require_unexpelled
+from p2pledger.ledger.market.conditions.parties import accounts_of, party_named
+from p2pledger.ledger.market.features.governance.rows import OperatorRow
+from p2pledger.ledger.market.holdings.flags import set_account_flag
+from p2pledger.ledger.rule import Refused
+from p2pledger.ledger.tables import Account, AccountFlag, Party
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, SetRoles
+from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.market.parties import Role, RoleNumber
+from p2pledger.primitives.names import account_named
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "admit_member",
+    "admit_reader",
+    "drop_reader",
+    "require_member",
+    "require_regulator",
+    "role_names",
+    "set_expelled",
+    "set_roles",
+]
+
+_MOST_ADMITTED: Final = 1_024
+"""Members that votes have admitted, and as many readers: a handshake may have to look at all of them."""
+_OFFICES: Final = (Role.REGULATOR, Role.AUDITOR, Role.OPERATOR)
+"""Roles that end with an expulsion. The others stay, since open trades and customers' accounts rest on them."""
+
+
+def role_names(roles: Sequence[RoleNumber]) -> tuple[str, ...]:
+    if RoleNumber.ANYBODY in roles:
+        raise Refused(Reason.BAD_PROPOSAL, "anybody is no role")
+    return tuple([role.name.lower() for role in roles])
+
+
+def require_member(books: Books, member: bytes) -> Party:
+    party = party_named(books, member)
+    if party is None:
+        raise Refused(Reason.UNKNOWN_PARTY)
+    return party
+
+
+def admit_member(books: Books, change: AdmitMember, height: int) -> None:
+    """Its account is that of its name, as for the members of the genesis."""
+    account = account_named(change.name)
+    _require_clean(change.name)
+    if books.account(account) is not None:
+        raise Refused(Reason.ALREADY_REGISTERED, change.name)
+    if sum(1 for _ in books.rows(MemberRow)) >= _MOST_ADMITTED:
+        raise Refused(Reason.BAD_PROPOSAL, f"votes admit at most {_MOST_ADMITTED} members")
+    require_distinct(books, NameKind.PARTY, change.name, account)
+    take_name(books, NameKind.PARTY, change.name, account)
+    books.put_account(account, Account(Policy.of(change.key)))
+    books.put(Party, account, Party(change.name, role_names(change.roles)))
+    books.put(MemberRow, MemberRow.key(account), MemberRow(height))
+
+
+def set_roles(books: Books, change: SetRoles) -> None:
+    require_unexpelled(books, [change.member])
+    books.put(Party, change.member, replace(require_member(books, change.member), roles=role_names(change.roles)))
+
+
+def set_expelled(books: Books, member: bytes, *, on: bool, is_trial: bool) -> None:
+    party = require_member(books, member)
+    if is_expelled(books, member) == on:
+        raise Refused(Reason.BAD_PROPOSAL, f"{'already' if on else 'not'} expelled: {party.name}")
+    for account in [member] if is_trial else list(accounts_of(books, member)):
+        set_account_flag(books, account, AccountFlag.EXPELLED, on)
+    if on:
+        books.put(Party, member, replace(party, roles=tuple([role for role in party.roles if role not in _OFFICES])))
+        operator = books.row(OperatorRow, OperatorRow.key())
+        if operator is not None and operator.terms.member == member:
+            books.put(OperatorRow, OperatorRow.key(), None)
+        _drop_readers(books, party.name)
+
+
+def require_regulator(books: Books) -> None:
+    """``locks_out`` unless some party is a regulator."""
+    if not any(Role.REGULATOR in party.roles for _, party in books.rows(Party)):
+        raise Refused(Reason.LOCKS_OUT, "no regulator would be left")
+
+
+def admit_reader(books: Books, change: AdmitReader) -> None:
+    """A reader of the same name gets the new key."""
+    _require_clean(change.name)
+    require_unexpelled(books, [account_named(change.name)])
+    _drop_readers(books, change.name)
+    if (other := books.row(ReaderRow, ReaderRow.key(change.key))) is not None:
+        raise Refused(Reason.ALREADY_REGISTERED, f"the key of {other.name}")
+    if sum(1 for _ in books.rows(ReaderRow)) >= _MOST_ADMITTED:
+        raise Refused(Reason.BAD_PROPOSAL, f"at most {_MOST_ADMITTED} readers")
+    books.put(ReaderRow, ReaderRow.key(change.key), ReaderRow(change.name))
+
+
+def drop_reader(books: Books, name: str) -> None:
+    if not _drop_readers(books, name):
+        raise Refused(Reason.UNKNOWN_RECORD, f"no reader is called {name}")
+
+
+def _drop_readers(books: Books, name: str) -> bool:
+    keys = [key for key, row in books.rows(ReaderRow) if row.name == name]
+    for key in keys:
+        books.put(ReaderRow, key, None)
+    return bool(keys)
+
+
+def _require_clean(name: str) -> None:
+    if not name_is_clean(name):
+        raise Refused(Reason.BAD_PROPOSAL, "name (printable characters)")

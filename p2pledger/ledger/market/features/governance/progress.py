@@ -1,0 +1,129 @@
+"""Decides proposals and enacts them.
+
+Governance has timers of its own, which a block looks at before any due work. So a long queue of settlements delays no
+deadline, and no vote that would shorten that queue. Its items of due work do nothing but ask for a block.
+"""
+
+from __future__ import annotations
+
+from itertools import islice, takewhile
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.membership import MemberRow
+from p2pledger.ledger.market.features.governance.changes import decoded, make_changes, questions_of
+from p2pledger.ledger.market.features.governance.count import verdict_of
+from p2pledger.ledger.market.features.governance.rows import (
+    HeightRow,
+    OptionsRow,
+    ProposalRow,
+    TimerRow,
+    counted_voters,
+    eight,
+    operator_at,
+    put_proposal,
+)
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
+from p2pledger.ledger.tables import NOBODY, Table
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.changes import Change, Question, SeatValidator
+from p2pledger.primitives.names import account_named
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.governance import ProposalStatus
+
+__all__ = ["advance_proposals", "count_votes", "require_powers", "wake"]
+
+_MOST_STEPS: Final = 8
+"""Timers of each kind that one block serves. The others follow in the next."""
+
+
+def wake(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Due work that only had to bring this block about."""
+    return 1
+
+
+def advance_proposals(books: Books, place: BlockContext) -> None:
+    """At the start of a block: ends the votes whose deadline has come, and enacts what has waited long enough."""
+    if books.is_empty(Table.GOVERNANCE):
+        return
+    for kind, reached in ((HeightRow, place.height), (TimerRow, place.time_ms)):
+        for key in _reached(books, kind, reached):
+            _advance(books, place, key)
+            # A block with due work is followed by one that certifies its root.
+            schedule(books, place.time_ms, DueKind.PROPOSAL, NOBODY)
+    near = place.height + EPOCHS_AHEAD * place.spec.parameters.epoch_blocks
+    if _reached(books, HeightRow, min(near, 2**63)) or _reached(books, TimerRow, place.time_ms):
+        schedule(books, place.time_ms + 1, DueKind.PROPOSAL, NOBODY)
+
+
+def _reached(books: Books, kind: type[HeightRow | TimerRow], reached: int) -> list[bytes]:
+    keys = (key for key, _ in islice(books.rows(kind), _MOST_STEPS))
+    return list(takewhile(lambda key: key[1:9] <= eight(reached), keys))
+
+
+def _advance(books: Books, place: BlockContext, timer: bytes) -> None:
+    number = timer[9:17]
+    row = books.row(ProposalRow, ProposalRow.key(number))
+    assert row is not None, "a timer has its proposal"
+    if row.line.status is ProposalStatus.OPEN:
+        count_votes(books, place, row)
+    elif row.line.status is not ProposalStatus.ACCEPTED:
+        return  # Another one has cancelled it in this block.
+    elif place.height < row.line.earliest_height:
+        books.put(TimerRow, timer, None)
+        books.put(HeightRow, HeightRow.key(eight(row.line.earliest_height), number), HeightRow())
+    else:
+        _enact(books, place, row)
+
+
+def count_votes(books: Books, place: BlockContext, row: ProposalRow) -> None:
+    """Writes an open proposal, and decides it if its outcome is certain."""
+    voters = counted_voters(books, row)
+    verdict = verdict_of(row.rules, voters, row.options, is_over=place.time_ms >= row.line.deadline_ms)
+    if verdict.status is not ProposalStatus.OPEN:
+        line = replace(row.line, status=verdict.status, why=verdict.why, decided_height=place.height)
+        if verdict.status is ProposalStatus.ACCEPTED:
+            line = replace(line, unlocked_ms=place.time_ms + 1_000 * max(rule.time_lock_s for rule in row.rules))
+        row = replace(row, line=line, voters=voters, winner=verdict.winner)
+    put_proposal(books, row)
+
+
+def require_powers(books: Books, place: BlockContext, by: bytes, questions: set[Question]) -> None:
+    """``beyond_powers`` unless the designated operator is asking, and may decide all of these."""
+    operator = operator_at(books, place.time_ms)
+    if operator is None or operator.member != by:
+        raise Refused(Reason.BEYOND_POWERS, "not the designated operator, or its term has ended")
+    if beyond := questions.difference(operator.powers):
+        raise Refused(Reason.BEYOND_POWERS, f"a question of {min(beyond).name.lower()}")
+
+
+def _require_same_holders(books: Books, changes: list[Change], made_height: int) -> None:
+    """A seat's vote goes to the member of its name, who must be the one that the voters could see."""
+    for name in [change.name for change in changes if isinstance(change, SeatValidator)]:
+        member = books.row(MemberRow, MemberRow.key(account_named(name)))
+        if member is not None and member.height > made_height:
+            raise Refused(Reason.BAD_PROPOSAL, f"a member of this name was admitted since: {name}")
+
+
+def _enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
+    stored = books.row(OptionsRow, OptionsRow.key(eight(row.line.number)))
+    assert stored is not None, "a proposal has its options"
+    changes, mark = decoded(stored.options[row.winner - 1].changes), books.mark()
+    try:
+        # What a change touches depends on the state, which has moved on.
+        questions = questions_of(books, place, changes)
+        if row.line.is_decree:
+            require_powers(books, place, row.proposer, questions)
+        elif unasked := questions.difference(rule.question for rule in row.rules):
+            raise Refused(Reason.BAD_PROPOSAL, f"it has become a question of {min(unasked).name.lower()}")
+        _require_same_holders(books, changes, row.line.made_height)
+        effective = make_changes(books, place, changes)
+    except Refused as refusal:
+        books.back_to(mark)
+        why = ": ".join(filter(None, (refusal.reason.title, refusal.rule)))
+        line = replace(row.line, status=ProposalStatus.FAILED, why=why)
+    else:
+        line = replace(row.line, status=ProposalStatus.ENACTED, enacted_height=place.height, effective_height=effective)
+    put_proposal(books, replace(row, line=line))

@@ -1,0 +1,199 @@
+"""The operations of governance. No permission reaches them, so nobody can shut out those who could open again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.features.governance.changes import decoded, questions_of, try_changes
+from p2pledger.ledger.market.features.governance.members import require_member
+from p2pledger.ledger.market.features.governance.progress import count_votes, require_powers
+from p2pledger.ledger.market.features.governance.rows import (
+    NumberRow,
+    OptionsRow,
+    PendingRow,
+    ProposalRow,
+    eight,
+    proposal_of,
+    put_proposal,
+    voting_rule,
+)
+from p2pledger.ledger.market.features.governance.seats import voters_of
+from p2pledger.ledger.rule import BlockContext, Refused, Rule
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.changes import AdmitReader, Method
+from p2pledger.primitives.market.governance import MOST_CHANGES, CastVote, Decree, Option, Propose, WithdrawProposal
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import time_text
+
+__all__ = ["RULES"]
+
+_MOST_PENDING: Final = 8
+"""Of one proposer. There is no common limit, which one member could use up."""
+
+
+def _require_room(books: Books, operation: Propose | Decree) -> None:
+    if proposal_of(books, operation.id) is not None:
+        raise Refused(Reason.IDENTIFIER_USED)
+    if sum(1 for _ in books.rows(PendingRow, PendingRow.prefix(operation.by))) >= _MOST_PENDING:
+        raise Refused(Reason.BAD_PROPOSAL, f"a member has at most {_MOST_PENDING} proposals pending")
+
+
+def _entered(
+    books: Books, place: BlockContext, operation: Propose | Decree, name: str, options: tuple[Option, ...]
+) -> ProposalLine:
+    """Gives it the next number and keeps its options."""
+    newest = books.row(NumberRow, NumberRow.key())
+    number = 1 if newest is None else newest.number + 1
+    for key in (NumberRow.key(), NumberRow.key(operation.id)):
+        books.put(NumberRow, key, NumberRow(number))
+    books.put(OptionsRow, OptionsRow.key(eight(number)), OptionsRow(options))
+    is_decree = isinstance(operation, Decree)
+    return ProposalLine(number, operation.id, operation.title, name, is_decree, ProposalStatus.OPEN, "", place.height)
+
+
+def _require_open(books: Books, place: BlockContext, identifier: bytes) -> ProposalRow:
+    row = proposal_of(books, identifier)
+    if row is None:
+        raise Refused(Reason.UNKNOWN_PROPOSAL)
+    if place.time_ms >= row.line.deadline_ms > 0:
+        raise Refused(Reason.PROPOSAL_CLOSED, f"the deadline was {time_text(row.line.deadline_ms)}")
+    if row.line.status is not ProposalStatus.OPEN:
+        raise Refused(Reason.PROPOSAL_CLOSED, f"{row.line.status}, decided at height {row.line.decided_height}")
+    return row
+
+
+class ProposeRule:
+    """Puts changes of the network to the vote, after it has tried each option.
+
+    who may     a voter
+    signed by   by
+    needs       fewer than 8 pending proposals of this voter; 64 changes at most; a height to come; for several options
+                different names, and the ranked method for all of their questions; changes that are possible
+    changes     a new proposal with its voters, its voting rules and its deadline
+    refuses     not_a_voter, identifier_used, bad_proposal, locks_out, bad_parameter, bad_seats, bad_activation,
+                bad_permission, wrong_engine, expelled, unknown_party, unknown_record, unknown_register,
+                unknown_proposal, proposal_closed, already_registered, looks_alike
+    """
+
+    def must_sign(self, books: Books, operation: Propose) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: Propose, place: BlockContext) -> None:
+        voters, options = voters_of(books, place), operation.options
+        proposer = next((voter for voter in voters if voter.account == operation.by), None)
+        if proposer is None:
+            raise Refused(Reason.NOT_A_VOTER)
+        _require_room(books, operation)
+        if sum(len(option.changes) for option in options) > MOST_CHANGES:
+            raise Refused(Reason.BAD_PROPOSAL, f"at most {MOST_CHANGES} changes")
+        if 0 < operation.height <= place.height:
+            raise Refused(Reason.BAD_PROPOSAL, f"height {operation.height} has passed")
+        if len({option.name for option in options} - {"no", "abstain"}) < len(options):
+            raise Refused(Reason.BAD_PROPOSAL, "options need different names, other than no and abstain")
+        numbers = {str(number) for number in range(len(options) + 1)}
+        if any(option.name in numbers - {str(own)} for own, option in enumerate(options, start=1)):
+            raise Refused(Reason.BAD_PROPOSAL, "an option is named like the number of another")
+        changes = [decoded(option.changes) for option in options]
+        questions = questions_of(books, place, [change for option in changes for change in option])
+        rules = tuple([voting_rule(books, question) for question in sorted(questions)])
+        for rule in rules:
+            if len(options) > 1 and rule.method is not Method.RANKED:
+                raise Refused(
+                    Reason.BAD_PROPOSAL, f"several options need a ranked rule for {rule.question.name.lower()}"
+                )
+        for option in changes:
+            try_changes(books, place, option)
+        line = replace(
+            _entered(books, place, operation, proposer.name, options),
+            deadline_ms=place.time_ms + 1_000 * max(rule.deadline_s for rule in rules),
+            earliest_height=operation.height,
+        )
+        put_proposal(books, ProposalRow(line, operation.by, len(options), rules, voters, 0))
+
+
+class CastVoteRule:
+    """Counts one vote, and decides the proposal if the missing votes cannot change its outcome.
+
+    who may     a voter of the proposal
+    signed by   by
+    needs       an open proposal before its deadline; no earlier vote; options of the proposal, each once at most
+    changes     the proposal
+    refuses     unknown_proposal, proposal_closed, not_a_voter, voted_twice, bad_proposal
+    """
+
+    def must_sign(self, books: Books, operation: CastVote) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: CastVote, place: BlockContext) -> None:
+        row, ranking = _require_open(books, place, operation.proposal), operation.ranking
+        voter = next((voter for voter in row.voters if voter.account == operation.by), None)
+        if voter is None:
+            raise Refused(Reason.NOT_A_VOTER)
+        if voter.ranking is not None:
+            raise Refused(Reason.VOTED_TWICE, voter.name)
+        if len(set(ranking)) < len(ranking) or max(ranking, default=0) > row.options:
+            raise Refused(Reason.BAD_PROPOSAL, f"a ranking names options 0 to {row.options}, each once")
+        voters = tuple([replace(one, ranking=ranking) if one is voter else one for one in row.voters])
+        count_votes(books, place, replace(row, voters=voters))
+
+
+class WithdrawProposalRule:
+    """Takes an open proposal back.
+
+    who may     who made it
+    signed by   by
+    needs       an open proposal before its deadline
+    changes     the proposal ends
+    refuses     unknown_proposal, proposal_closed, not_permitted
+    """
+
+    def must_sign(self, books: Books, operation: WithdrawProposal) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: WithdrawProposal, place: BlockContext) -> None:
+        row = _require_open(books, place, operation.proposal)
+        if row.proposer != operation.by:
+            raise Refused(Reason.NOT_PERMITTED, "only the proposer withdraws")
+        line = replace(row.line, status=ProposalStatus.WITHDRAWN, decided_height=place.height)
+        put_proposal(books, replace(row, line=line))
+
+
+class DecreeRule:
+    """Enters changes as an accepted proposal, which the next block enacts.
+
+    who may     the designated operator, during its term
+    signed by   by
+    needs       changes within its powers that are possible, and admit no reader
+    changes     a new proposal, marked as a decree
+    refuses     beyond_powers, identifier_used, bad_proposal, as *propose*
+    """
+
+    def must_sign(self, books: Books, operation: Decree) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: Decree, place: BlockContext) -> None:
+        require_powers(books, place, operation.by, set())  # before any work is done for a stranger
+        _require_room(books, operation)
+        changes = decoded(operation.changes)
+        require_powers(books, place, operation.by, questions_of(books, place, changes))
+        if any(isinstance(change, AdmitReader) for change in changes):
+            raise Refused(Reason.BEYOND_POWERS, "a reader sees every account, so only a vote admits one")
+        try_changes(books, place, changes)
+        name = require_member(books, operation.by).name
+        line = replace(
+            _entered(books, place, operation, name, (Option("yes", operation.changes),)),
+            status=ProposalStatus.ACCEPTED,
+            decided_height=place.height,
+            unlocked_ms=place.time_ms,
+        )
+        put_proposal(books, ProposalRow(line, operation.by, 1, (), (), 1))
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {WithdrawProposal: WithdrawProposalRule(), Propose: ProposeRule(), CastVote: CastVoteRule(), Decree: DecreeRule()}
+)

@@ -1,0 +1,1 @@
+"""Instruments: listing, holder rules, and mirrors of external registers."""

@@ -1,0 +1,1 @@
+"""Links that move an instrument between registers."""

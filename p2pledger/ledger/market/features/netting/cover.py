@@ -1,0 +1,164 @@
+"""Cover: what a member has pledged to its market, what that is worth, and how its creditors share it.
+
+Cover counts towards a cap at a fresh price less the haircut. Creditors get it in kind at the newest price, without a
+haircut and however old that price is: a close cannot wait for a publisher.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from fractions import Fraction
+from math import ceil
+from typing import ClassVar, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.held import holds_on
+from p2pledger.ledger.market.conditions.markets import MarketRow, Member
+from p2pledger.ledger.market.conditions.omnibus import in_proportion
+from p2pledger.ledger.market.conditions.orders import OrderRow, attachments_of
+from p2pledger.ledger.market.conditions.published import Published
+from p2pledger.ledger.market.conditions.valuation import Valuation
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, amount_in
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.move import move
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.text.rates import NO_RATE
+
+__all__ = ["Debt", "Prices", "add_debt", "cover_of", "end_membership", "order_on_cover", "share_cover"]
+
+_ANY_AGE: Final = 2**32
+
+
+@dataclass(frozen=True, slots=True)
+class Debt(PartRow):
+    """Under a market, a member that did not perform and a creditor, in the market's money: what the creditor is
+    ``owed``, what it ``owes`` in return, and what it has ``recovered`` from the cover. ``unsecured`` is the part of
+    ``owed`` that arose after an order of authority had reached the cover."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 9
+
+    owed: int = 0
+    owes: int = 0
+    recovered: int = 0
+    unsecured: int = 0
+
+    @property
+    def loss(self) -> int:
+        return max(0, self.owed - self.owes - self.recovered)
+
+
+def add_debt(
+    books: Books,
+    market: MarketRow,
+    debtor: bytes,
+    creditor: bytes,
+    owed: int,
+    recovered: int = 0,
+    *,
+    is_secured: bool = True,
+) -> None:
+    """``owed`` is negative where the creditor owes."""
+    key = Debt.key(market.id, debtor, creditor)
+    row = books.row(Debt, key) or Debt()
+    unsecured = row.unsecured + (0 if is_secured else max(0, owed))
+    sums = (row.owed + max(0, owed), row.owes + max(0, -owed), row.recovered + recovered, unsecured)
+    books.put(Debt, key, Debt(*[min(each, U64_MAX) for each in sums]))
+
+
+def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[bytes, int, int]]:
+    """(asset, units, haircut) of what an account has pledged, the money first."""
+    spot = market.cover_spot
+    listed = [(market.money, NO_RATE), *[(each.asset, each.haircut) for each in market.eligible]]
+    return [(asset, units, haircut) for asset, haircut in listed if (units := amount_in(books, asset, account, spot))]
+
+
+def order_on_cover(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> tuple[int, bytes] | None:
+    """(height, identifier) of the oldest order of authority that waits for units of an account's cover.
+
+    Older claims go before it. Newer ones must not, or a member could trade its frozen cover away to a friend.
+    """
+    if books.is_empty(Table.ORDERS):
+        return None
+    spot, found = market.cover_spot, []
+    for asset, _, _ in cover_of(books, market, account):
+        found += [held.order for held in holds_on(books, place, asset, account, spot)]
+        for identifier, _, _, over in attachments_of(books, place, account, asset):
+            found += [identifier for each in over.attached if each.spot == spot]
+    return min(((row.entered_height, each) for each in found if (row := books.row(OrderRow, each))), default=None)
+
+
+class Prices:
+    """Prices in the money of a market, on the day of a time."""
+
+    def __init__(self, books: Books, market: MarketRow, time_ms: int) -> None:
+        self._books, self._market = books, market
+        self._day = require_calendar(books, market.name).day_of(time_ms)
+        self._newest: dict[bytes, Fraction | None] = {}
+
+    def _price(self, asset: bytes, haircut: int, age: int) -> Fraction | None:
+        told = Published(books=self._books, publishers=self._market.publishers, greatest_age=age)
+        try:
+            return Valuation(self._books, told, self._market.money, self._day).price(asset, haircut)
+        except InvalidInput:
+            return None
+
+    def fresh(self, asset: bytes, haircut: int = NO_RATE) -> Fraction | None:
+        """None where the price is stale."""
+        return self._price(asset, haircut, self._market.greatest_age)
+
+    def newest(self, asset: bytes) -> Fraction | None:
+        """None where no price was ever published."""
+        if asset not in self._newest:
+            fresh = self.fresh(asset)
+            self._newest[asset] = self._price(asset, NO_RATE, _ANY_AGE) if fresh is None else fresh
+        return self._newest[asset]
+
+    def cover_value(self, account: bytes) -> int:
+        """What the cover of an account counts for. Units with a stale price count for nothing."""
+        cover = cover_of(self._books, self._market, account)
+        return sum(int(units * (self.fresh(asset, haircut) or 0)) for asset, units, haircut in cover)
+
+
+def share_cover(
+    books: Books, place: BlockContext, market: MarketRow, debtor: bytes, claims: Mapping[bytes, int], prices: Prices
+) -> int:
+    """Pays claims from cover, asset by asset, in proportion where it is too little. Returns the cost.
+
+    A claim that can be met is rounded up to whole units.
+    """
+    left, cost = dict(claims), len(claims)
+    for asset, units, _ in cover_of(books, market, debtor):
+        price = prices.newest(asset)
+        if not price:
+            continue
+        wanted = {creditor: ceil(claim / price) for creditor, claim in left.items()}
+        for creditor, part in in_proportion(wanted, min(units, sum(wanted.values()))).items():
+            if not part:
+                continue
+            move(
+                books, place, Movement(asset, debtor, market.cover_spot, creditor, FREE_SPOT, part, Cause.SETTLEMENT, 0)
+            )
+            worth = min(left[creditor], int(part * price))
+            left[creditor] -= worth
+            add_debt(books, market, debtor, creditor, 0, worth)
+            cost += 1
+    return cost
+
+
+def end_membership(books: Books, place: BlockContext, market: MarketRow, account: bytes, operation: int) -> None:
+    """Returns what is left of a member's cover, and strikes the member."""
+    for asset, units, _ in cover_of(books, market, account):
+        move(
+            books,
+            place,
+            Movement(asset, account, market.cover_spot, account, FREE_SPOT, units, Cause.RETURN, operation),
+        )
+    books.put(Member, Member.key(market.id, account), None)
+    books.put(MarketRow, MarketRow.key(market.id), replace(market, members=market.members - 1))

@@ -1,0 +1,159 @@
+"""The default of a member: its open trades are closed out, and its creditors share its cover.
+
+What is final or locked stays. Each other agreed trade among members in which it gives is cancelled and valued at the
+published prices: a creditor's claim is what it would have got less what it would have given, over all its trades with
+the member. Under a central counterparty the other sides live on, and the central counterparty has the claim.
+
+Every open instruction has an item in the queue of due work, so the close-out reads through that, a piece at a time.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from fractions import Fraction
+from itertools import islice
+from typing import ClassVar, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import calendar_key
+from p2pledger.ledger.market.conditions.markets import MarketRow, member_of
+from p2pledger.ledger.market.features.netting.cover import (
+    Debt,
+    Prices,
+    add_debt,
+    end_membership,
+    order_on_cover,
+    share_cover,
+)
+from p2pledger.ledger.market.features.netting.cycles import piece_of
+from p2pledger.ledger.market.features.netting.novation import Trade, is_among_members, is_guaranteed, novate
+from p2pledger.ledger.market.features.settlement.agreement import close
+from p2pledger.ledger.market.features.settlement.rows import (
+    NEVER,
+    InstructionRow,
+    IsoReason,
+    Moment,
+    Processing,
+    legs_of,
+)
+from p2pledger.ledger.market.holdings.due import Due, DueKind
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.netting import DeclareDefault
+from p2pledger.primitives.names import object_id
+
+__all__ = ["CLOSED_OUT", "DefaultRow", "advance_default", "close_out", "default_id", "require_default", "waiting_trade"]
+
+CLOSED_OUT: Final = "closed out after the default of a member"
+
+
+@dataclass(frozen=True, slots=True)
+class DefaultRow(PartRow):
+    """Under ``default_id``. ``unpriced`` counts trades that gave no claim because an asset never had a price."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 10
+
+    market: str
+    account: bytes
+    declared: Moment
+    ended: Moment = NEVER
+    closed_out: int = 0
+    unpriced: int = 0
+    cursor: bytes = b""
+
+
+def default_id(market: MarketRow, account: bytes) -> bytes:
+    return object_id(DeclareDefault.code, account, market.id)
+
+
+def require_default(books: Books, identifier: bytes) -> DefaultRow:
+    row = books.row(DefaultRow, DefaultRow.key(identifier))
+    assert row is not None, "the state is broken: a default has no row"
+    return row
+
+
+def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | None:
+    """The instruction of an item in the queue, if it is one of this market, matched and not locked."""
+    if due_key[8] not in (DueKind.SETTLE, DueKind.RECYCLE):
+        return None
+    identifier = due_key[9:]
+    row = books.row(InstructionRow, identifier)
+    if row is None or not row.is_open or row.is_locked or calendar_key(row.calendar) != market.id:
+        return None
+    return Trade(identifier, row, legs_of(books, identifier))
+
+
+def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> bool:
+    """Closes a trade out if a member in default gives in it. Returns whether it did."""
+    for leg in trade.legs:
+        member = member_of(books, market, leg.giver)
+        if member is not None and member.is_in_default:
+            debtor = leg.giver
+            break
+    else:
+        return False
+    if trade.row.affirmed != trade.row.participants or not is_among_members(books, market, trade.legs):
+        return False
+    identifier = default_id(market, debtor)
+    default = require_default(books, identifier)
+    is_priced = True
+    # A trade that was made later gives no claim: the member could hand its cover to a friend.
+    if trade.row.entry.height <= default.declared.height:
+        if is_guaranteed(books, market, trade.legs):
+            for side in novate(books, market, trade).values():
+                close_out(books, place, market, side)
+            return True
+        is_priced = _note_claims(books, place, market, trade, default)
+    close(books, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
+    default = replace(default, closed_out=default.closed_out + 1, unpriced=default.unpriced + (not is_priced))
+    books.put(DefaultRow, DefaultRow.key(identifier), default)
+    return True
+
+
+def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
+    """Writes what it costs the other members to replace a trade. False where a price is missing."""
+    debtor, prices = default.account, Prices(books, market, default.declared.time_ms)
+    worth: dict[bytes, Fraction] = {}
+    for leg in trade.legs:
+        if debtor not in (leg.giver, leg.taker):
+            continue
+        price = prices.newest(leg.asset)
+        if price is None:
+            return False
+        other, units = (leg.taker, leg.amount) if leg.giver == debtor else (leg.giver, -leg.amount)
+        worth[other] = worth.get(other, 0) + units * price
+
+    def note(failed: bytes, creditor: bytes, owed: int) -> None:
+        order = order_on_cover(books, place, market, failed)
+        add_debt(books, market, failed, creditor, owed, is_secured=order is None or trade.row.entry.height < order[0])
+
+    for other, owed in worth.items():
+        if other == market.central_counterparty or member_of(books, market, other):
+            note(debtor, other, int(owed))
+            # Where both have failed, the trade is closed out once and counts for both.
+            if (member := member_of(books, market, other)) and member.is_in_default:
+                note(other, debtor, -int(owed))
+    return True
+
+
+def advance_default(books: Books, place: BlockContext, market: MarketRow, identifier: bytes) -> int:
+    """One piece of a close-out; the last one shares the cover. Returns its cost."""
+    row, budget, cost = require_default(books, identifier), piece_of(books), 0
+    keys = [key for key, _ in islice(books.rows(Due, after=row.cursor or None), budget)]
+    for key in keys:
+        trade = waiting_trade(books, market, key)
+        if trade is not None:
+            close_out(books, place, market, trade)
+        cost += 1 if trade is None else len(trade.legs)
+        if cost >= budget:
+            books.put(DefaultRow, DefaultRow.key(identifier), replace(require_default(books, identifier), cursor=key))
+            return cost
+    debts = books.rows(Debt, Debt.prefix(market.id, row.account))
+    claims = {key[49:]: max(0, debt.loss - debt.unsecured) for key, debt in debts}
+    cost += share_cover(books, place, market, row.account, claims, Prices(books, market, row.declared.time_ms))
+    end_membership(books, place, market, row.account, 0)
+    ended = replace(require_default(books, identifier), ended=Moment(place.height, place.time_ms), cursor=b"")
+    books.put(DefaultRow, DefaultRow.key(identifier), ended)
+    return cost

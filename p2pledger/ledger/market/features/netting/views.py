@@ -1,0 +1,237 @@
+"""Netting as one reads it: a market, the nets and legs of a cycle, the losses from a member, and tasks.
+
+Terms and counts are public. A net or a leg is told to who may read one of its accounts in its asset, and a leg also to
+who made its instruction. The operator of a market reads what concerns its members.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.markets import (
+    MarketRow,
+    Member,
+    market_of,
+    member_of,
+    next_cycle_ms,
+    operator_of,
+)
+from p2pledger.ledger.market.features.netting.admission import enter, is_nettable
+from p2pledger.ledger.market.features.netting.cover import Debt, Prices
+from p2pledger.ledger.market.features.netting.cycles import Cycle, CycleRow, Entry, Net, Phase, cycle_id
+from p2pledger.ledger.market.features.netting.defaults import DefaultRow, default_id, waiting_trade
+from p2pledger.ledger.market.features.settlement.rows import (
+    NEVER,
+    InstructionRow,
+    Settlement,
+    require_instruction,
+)
+from p2pledger.ledger.market.holdings.due import Due
+from p2pledger.ledger.market.overview.shortages import lacks_text, short_line
+from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.primitives.codec import U64_MAX, Fields
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.netting import (
+    CycleLegs,
+    CycleLine,
+    CycleNets,
+    Losses,
+    LossLine,
+    MemberLine,
+    NetLine,
+    NettedLeg,
+    NettingMarket,
+)
+from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.rates import rate_text
+
+__all__ = ["cycle_legs", "cycle_nets", "is_funded_net", "losses", "netting", "netting_tasks"]
+
+_MOST_CYCLES: Final = 200
+_MOST_NETS: Final = 5_000
+
+
+def _market(read: Reading, fields: Fields) -> MarketRow:
+    name = fields.text("market", most=16)
+    market = market_of(read.books, name)
+    if market is None:
+        known = ", ".join(row.name for _, row in islice(read.books.rows(MarketRow), 20)) or "none"
+        raise NoView("unknown_market", f"no market {name!r} has netting terms; those that have: {known}")
+    return market
+
+
+def _may_read(read: Reading, market: MarketRow, account: bytes, asset: bytes | None = None) -> bool:
+    if read.scope.may_read(account, asset):
+        return True
+    return bool(read.scope.may_read(operator_of(read.books, market)) and member_of(read.books, market, account))
+
+
+def _closes_ms(read: Reading, market: MarketRow) -> int:
+    return next_cycle_ms(read.books, require_calendar(read.books, market.name), 0, read.place.time_ms + 1)
+
+
+def _forecast(read: Reading, market: MarketRow, accounts: set[bytes] | None = None) -> Cycle:
+    """The newest cycle in scratch books. An open cycle of both has gathered what waits, or that of ``accounts``."""
+    books, place = Books(read.version), replace(read.place, time_ms=_closes_ms(read, market))
+    cycle = Cycle(books, place, market)
+    if market.mode is NettingMode.BOTH and not cycle.is_closing:
+        for key, _ in read.books.rows(Due):
+            if int.from_bytes(key[:8], "big") > place.time_ms:
+                break
+            trade = waiting_trade(read.books, market, key)
+            if trade is None or (accounts and not any(accounts & {leg.giver, leg.taker} for leg in trade.legs)):
+                continue
+            if is_nettable(books, place, trade):
+                enter(cycle, trade)
+        cycle.save()
+    return cycle
+
+
+def _cycle_line(read: Reading, books: Books, market: MarketRow, number: int) -> CycleLine:
+    row = books.row(CycleRow, CycleRow.key(cycle_id(market, number)))
+    if row is None:
+        raise NoView("unknown_cycle", f"{market.name} has no cycle {number}; its newest is {market.cycle}")
+    return CycleLine(
+        number,
+        row.phase.name.lower(),
+        row.opened_ms,
+        row.closing.time_ms or row.due_ms or _closes_ms(read, market),
+        row.closed.time_ms,
+        0 if row.closed == NEVER else row.closed.height - row.closing.height + 1,
+        row.entered,
+        row.entered - row.removed if row.phase >= Phase.PAYING_OUT else 0,
+        row.removed,
+        row.novated,
+        row.gridlocked,
+    )
+
+
+def _cycle(read: Reading, fields: Fields) -> tuple[Books, MarketRow, CycleLine]:
+    market = _market(read, fields)
+    number = fields.integer("cycle", most=2**32 - 1) or market.cycle
+    books = _forecast(read, market).books if number == market.cycle else read.books
+    return books, market, _cycle_line(read, books, market, number)
+
+
+def netting(read: Reading, fields: Fields) -> NettingMarket:
+    """The terms, cycles and members of a market. An open cycle of both counts no instructions here."""
+    books, market = read.books, _market(read, fields)
+    cycle, prices = Cycle(books, read.place, market), Prices(books, market, read.place.time_ms)
+    members = []
+    for key, member in books.rows(Member, Member.prefix(market.id)):
+        account = key[17:49]
+        if _may_read(read, market, account):
+            owes = max(0, -cycle.net(market.money + account).net) if market.mode is NettingMode.CASH else 0
+            cover = min(prices.cover_value(account), U64_MAX)
+            members.append(MemberLine(account, member.cap, cover, owes, member.is_in_default))
+    is_gross = market.mode is NettingMode.GROSS
+    numbers = range(market.cycle - is_gross, 0, -1)[:_MOST_CYCLES]
+    return NettingMarket(
+        market.name,
+        market.mode.name.lower(),
+        market.terms,
+        () if is_gross else tuple(sorted({*market.times, require_calendar(books, market.name).settlement_minute})),
+        tuple(_cycle_line(read, books, market, number) for number in numbers),
+        operator_of(books, market),
+        market.central_counterparty,
+        market.money,
+        read.decimals(market.money) if market.money else 0,
+        tuple(each.asset for each in market.eligible),
+        tuple(rate_text(each.haircut) for each in market.eligible),
+        market.publishers,
+        market.greatest_age,
+        tuple(members),
+    )
+
+
+def cycle_nets(read: Reading, fields: Fields) -> CycleNets:
+    """Gross and net by asset and account, of all or of one party. Of an open cycle: as if nothing were removed."""
+    books, market, line = _cycle(read, fields)
+    party, after, prefix = optional(fields, "party"), optional(fields, "after", 48), cycle_id(market, line.number)
+    accounts = set(read.accounts(party)) if party else set()
+    lines: list[NetLine] = []
+    for key, row in books.rows(Net, Net.prefix(prefix), Net.key(prefix, after) if after else None):
+        asset, account = key[21:37], key[37:69]
+        if (party and account not in accounts) or not _may_read(read, market, account, asset):
+            continue
+        if len(lines) == _MOST_NETS:
+            return CycleNets(market.name, line, tuple(lines), lines[-1].asset + lines[-1].account)
+        gross = (row.gives - row.removed_gives, row.takes - row.removed_takes, row.removed_gives, row.removed_takes)
+        lines.append(NetLine(account, asset, read.decimals(asset), *gross, row.covered))
+    return CycleNets(market.name, line, tuple(lines), b"")
+
+
+def cycle_legs(read: Reading, fields: Fields) -> CycleLegs:
+    """The legs that a cycle nets; or only those of the instructions that it removed."""
+    books, market, line = _cycle(read, fields)
+    only_removed, after = fields.integer("removed", most=1), optional(fields, "after", 40)
+    prefix, kept = cycle_id(market, line.number), "settled" if line.settled else "pending"
+    lines: list[NettedLeg] = []
+    for key, entry in books.rows(Entry, Entry.prefix(prefix), Entry.key(prefix, after) if after else None):
+        if only_removed and not entry.is_removed:
+            continue
+        identifier = key[29:61]
+        row = require_instruction(books, identifier)
+        outcome = "gridlocked" if entry.is_gridlocked else "removed" if entry.is_removed else kept
+        for index, leg in enumerate(entry.legs):
+            sides = (leg.giver, leg.taker)
+            if read.scope.may_read(row.by) or any(_may_read(read, market, side, leg.asset) for side in sides):
+                moved = (leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount)
+                is_short = entry.is_removed and index == entry.short_leg
+                lines.append(NettedLeg(identifier, row.reference, *moved, outcome, is_short))
+        if len(lines) >= PAGE:
+            return CycleLegs(market.name, line, tuple(lines), key[21:61])
+    return CycleLegs(market.name, line, tuple(lines), b"")
+
+
+def losses(read: Reading, fields: Fields) -> Losses:
+    """The claims on a member that did not pay or is in default. A creditor reads its own."""
+    books, market, member = read.books, _market(read, fields), fields.binary("member", 32)
+    read.require_account(member)
+    reads_all = read.scope.may_read_any((member, operator_of(books, market)))
+    lines = [
+        LossLine(key[49:], max(0, debt.owed - debt.owes), debt.recovered, debt.loss, max(0, debt.owes - debt.owed))
+        for key, debt in books.rows(Debt, Debt.prefix(market.id, member))
+        if reads_all or read.scope.may_read(key[49:])
+    ]
+    if not reads_all and not lines:
+        raise read.scope.refusal(f"the debts of {read.called(member)}")
+    row = books.row(DefaultRow, DefaultRow.key(default_id(market, member))) or DefaultRow(market.name, member, NEVER)
+    money = (market.money, read.decimals(market.money) if market.money else 0)
+    times = (row.declared.time_ms, row.ended.time_ms)
+    return Losses(market.name, member, *money, *times, row.closed_out, row.unpriced, tuple(lines))
+
+
+def is_funded_net(read: Reading, row: InstructionRow) -> bool:
+    """Whether an instruction waits for the open cycle of both, so that only the nets have to be funded."""
+    market = market_of(read.books, row.calendar)
+    if market is None or market.mode is not NettingMode.BOTH or row.settlement is Settlement.FAILING:
+        return False
+    return row.due_ms <= _closes_ms(read, market)
+
+
+def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Net debits that are not funded, and caps that their cover is no longer worth."""
+    for _, market in list(read.books.rows(MarketRow)):
+        cycle = _forecast(read, market, accounts)
+        reference, closes_ms = cycle.spot.reference, cycle.row.due_ms or cycle.place.time_ms
+        for key, net in () if cycle.is_closing else cycle.books.rows(Net, Net.prefix(cycle.id)):
+            asset, account = key[21:37], key[37:69]
+            if account in accounts and (room := cycle.room(asset + account)) < 0:
+                lacks = lacks_text(short_line(read, account, asset, -net.net, room - net.net))
+                what = f"{lacks} for its net in cycle {market.cycle} of {market.name}"
+                yield TaskLine("cover", reference, account, closes_ms, what)
+        prices = Prices(read.books, market, read.place.time_ms)
+        for account in sorted(accounts):
+            member = member_of(read.books, market, account)
+            if member is not None and (missing := member.cap - prices.cover_value(account)) > 0:
+                amount = f"{amount_text(missing, read.decimals(market.money))} {asset_text(market.money)}"
+                what = f"the cover at {market.name} is worth {amount} less than the cap"
+                yield TaskLine("post_cover", market.cover_spot.reference, account, closes_ms, what)

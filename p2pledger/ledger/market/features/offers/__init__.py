@@ -1,0 +1,1 @@
+"""Standing offers that settle when they are taken."""

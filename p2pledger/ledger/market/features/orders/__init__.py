@@ -1,0 +1,1 @@
+"""Regulatory orders: freezes, clawbacks and forced transfers."""

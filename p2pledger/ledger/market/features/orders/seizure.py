@@ -1,0 +1,171 @@
+"""Takings: how a clawback or a forced transfer reaches units, bucket by bucket, as the table of powers says.
+
+``take_all`` looks through the buckets in the order that the order names, and through the spots in each. For the units
+of a spot the table gives the outcome:
+
+    effective now                      what the owner himself set going (a payment that waits) is cancelled; the units
+                                       go to the target
+    effective when encumbrance ends    the order is attached to them: what comes back from the spot goes to the target
+                                       (``order_guard.py``), what the prior right takes is lost to the order
+    attaches to proceeds               the same, and of all that the holder receives by the same settlement, in this
+                                       account or another of the same party, the order holds the same share, rounded up
+    transfers subject to prior right   the title goes to the target; controller, or escrow with its conditions, stay
+    refused                            the whole order is
+
+What is nobody's right, such as a standing offer, gives way whatever the outcome in its bucket: the order withdraws it.
+What keeps the units of a spot, and how it gives way, says ``market/catalogue.py``.
+
+Two orders never reach the same units of an encumbrance: what is attached to one is not there for the next.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.catalogue import Encumbrancer, encumbrancer_of
+from p2pledger.ledger.market.conditions.orders import (
+    EVERY_ASSET,
+    EVERYTHING,
+    Attachment,
+    Effect,
+    OrderOver,
+    OrderRow,
+    accounts_under,
+    attached_to,
+    change_over,
+    over_key,
+    spots_of,
+    taking,
+)
+from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.move import move
+from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.tables import Asset
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.orders import Order
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["holdings_in", "subject_of", "take_all", "take_free"]
+
+_MOST_LOOKS: Final = 65_536
+"""Most holdings that one order looks at: accounts times assets."""
+_MOST_EFFECTS: Final = 512
+"""Most spots from which one order takes."""
+
+
+def subject_of(order: OrderRow) -> tuple[bytes, bool]:
+    """Whom an order with a party or an account is about, and whether with all accounts."""
+    return (order.account, False) if order.account else (order.party, True)
+
+
+def holdings_in(books: Books, order: OrderRow) -> Iterator[tuple[bytes, list[bytes]]]:
+    """(asset, accounts that hold something of it) in the scope of an order over a party or an account.
+
+    ``order_too_wide`` where more would have to be looked at than one operation may.
+    """
+    subject, all_accounts = subject_of(order)
+    accounts = accounts_under(books, subject) if all_accounts else [subject]
+    assets = [order.asset] if order.asset else [asset for asset, _ in books.rows(Asset)]
+    if len(accounts) * len(assets) > _MOST_LOOKS:
+        raise Refused(Reason.ORDER_TOO_WIDE)
+    for asset in assets:
+        if holding := [account for account in accounts if books.holding(asset, account).total]:
+            yield asset, holding
+
+
+def take_all(books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> tuple[Effect, ...]:
+    """Takes what the order takes now, attaches it to what it has to wait for, and says what it did.
+
+    ``out_of_reach`` (naming bucket and power) where it meets a cell that refuses; ``order_short`` where less is in
+    reach than its quantity and it does not catch later credits; ``order_too_wide``.
+    """
+    effects: list[Effect] = []
+    waits: dict[tuple[bytes, bytes], list[Attachment]] = {}
+    left = order.quantity or EVERYTHING
+    for asset, accounts in list(holdings_in(books, order)):
+        attached = {account: attached_to(books, asset, account) for account in accounts}
+        for bucket in order.buckets:
+            for account in accounts:
+                for spot, reserved in spots_of(books, asset, account) if left else ():
+                    part = min(left, reserved - attached[account].get(spot, 0))
+                    if spot.bucket is not bucket or not part:
+                        continue
+                    part, prior = _reach(books, place, order, asset, account, spot, part)
+                    if prior is not None:
+                        for receiver in _receivers(books, order, account, asset, spot, prior):
+                            waits.setdefault(receiver, []).append(Attachment(spot, part, reserved))
+                    left -= part if order.quantity else 0
+                    if part:
+                        effects.append(Effect(account, asset, bucket, TABLE[bucket, order.power], part))
+                    if len(effects) > _MOST_EFFECTS:
+                        raise Refused(Reason.ORDER_TOO_WIDE)
+    for (account, asset), attachments in waits.items():
+        change_over(books, place, identifier, account, asset, OrderOver(attached=tuple(attachments)))
+    if order.catches_later and left:
+        _catch(books, place, identifier, order, left)
+    elif (order.quantity and left) or not effects:
+        raise Refused(Reason.ORDER_SHORT)
+    return tuple(effects)
+
+
+def _reach(
+    books: Books, place: BlockContext, order: OrderRow, asset: bytes, account: bytes, spot: Spot, amount: int
+) -> tuple[int, Encumbrancer | None]:
+    """Takes units of one spot as the table says: (how many it reached, whose prior right the order has to wait for)."""
+    outcome = TABLE[spot.bucket, order.power]
+    if outcome is Outcome.REFUSED:
+        raise Refused(Reason.OUT_OF_REACH, rule=f"{spot.bucket.name.lower()} x {order.power.name.lower()}")
+    if spot == FREE_SPOT:
+        take_free(books, place, order, asset, account, amount)
+        return amount, None
+    keeper = encumbrancer_of(books, spot)
+    assert keeper is not None, "units are encumbered, and nothing keeps them"
+    if keeper.withdraw is not None:
+        keeper.withdraw(books, place, spot.reference)
+        # Orders that catch what becomes free come first, so less may be left of it.
+        amount = min(amount, books.holding(asset, account).free)
+        take_free(books, place, order, asset, account, amount)
+        return amount, None
+    if outcome is Outcome.TRANSFERS_SUBJECT_TO_PRIOR_RIGHT:
+        if keeper.pass_title is not None:
+            keeper.pass_title(books, spot.reference, account, order.target, amount)
+        # What lies on the units stays; a controller who gets them himself holds them free.
+        kept = FREE_SPOT if spot.reference == order.target else spot
+        move(books, place, Movement(asset, account, spot, order.target, kept, amount, Cause.ORDER, Order.code))
+        return amount, None
+    return amount, keeper
+
+
+def _receivers(
+    books: Books, order: OrderRow, account: bytes, asset: bytes, spot: Spot, prior: Encumbrancer
+) -> Iterator[tuple[bytes, bytes]]:
+    """(account, asset) over which an order waits for units of a spot.
+
+    That is where they lie; and, for proceeds in whatever asset, each other account of the same holder to which the
+    settlement brings something.
+    """
+    yield account, asset
+    if TABLE[spot.bucket, order.power] is Outcome.ATTACHES_TO_PROCEEDS and prior.takers is not None:
+        holder = holder_of(books, account)
+        for taker in sorted({*prior.takers(books, spot.reference)} - {account}):
+            if holder_of(books, taker) == holder:
+                yield taker, EVERY_ASSET
+
+
+def take_free(books: Books, place: BlockContext, order: OrderRow, asset: bytes, account: bytes, amount: int) -> None:
+    for movement in taking(books, order, asset, account, amount):
+        move(books, place, movement)
+
+
+def _catch(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, left: int) -> None:
+    """The rest is taken when it comes."""
+    subject, all_accounts = subject_of(order)
+    asset = order.asset or EVERY_ASSET
+    over = books.row(OrderOver, over_key(subject, asset, identifier)) or OrderOver()
+    more = replace(over, all_take=left) if all_accounts else replace(over, takes=left)
+    change_over(books, place, identifier, subject, asset, more)

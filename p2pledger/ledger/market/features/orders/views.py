@@ -1,0 +1,90 @@
+"""Orders of authority, and what the rules of permission decide."""
+
+from __future__ import annotations
+
+from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.conditions.orders import OrderRow, name_of
+from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.views import Decision, OrderLine, OrderList, OrderRecord, OrderRecords, WeighedLine
+from p2pledger.primitives.schema.forms import operation_name
+
+__all__ = ["explain", "order_records", "orders"]
+
+
+def orders(read: Reading, fields: Fields) -> OrderList:
+    """Orders of authority by identifier, a page of them behind ``after``."""
+    after = optional(fields, "after")
+    lines: list[OrderLine] = []
+    for key, row in read.books.rows(OrderRow, after=after or None):
+        if len(lines) == PAGE:
+            break
+        if not _concerns(read, row):
+            continue
+        lines.append(_order_line(key, row))
+    return OrderList(tuple(lines))
+
+
+def order_records(read: Reading, fields: Fields) -> OrderRecords:
+    """The same, with when each was made and ended, and which release lifted which order."""
+    after = optional(fields, "after")
+    rows = dict(read.books.rows(OrderRow))
+    lifted_by = {row.lifts: key for key, row in rows.items() if row.lifts}
+    lines: list[OrderRecord] = []
+    for key, row in rows.items():
+        if key <= after or not _concerns(read, row):
+            continue
+        if len(lines) == PAGE:
+            return OrderRecords(tuple(lines), lines[-1].line.id)
+        lines.append(
+            OrderRecord(_order_line(key, row), row.entered_ms, row.ended_ms, row.lifts, lifted_by.get(key, b""))
+        )
+    return OrderRecords(tuple(lines), b"")
+
+
+def _concerns(read: Reading, row: OrderRow) -> bool:
+    """Whether one may read of an order: all may of one that reaches everybody's units of an asset."""
+    reached = tuple(filter(None, (row.party, row.account)))
+    others = tuple(filter(None, (row.authority, row.approver, row.target)))
+    return not reached or read.scope.may_read_any((*reached, *others), row.asset or None)
+
+
+def _order_line(identifier: bytes, row: OrderRow) -> OrderLine:
+    return OrderLine(
+        identifier,
+        name_of(identifier),
+        row.authority,
+        row.approver,
+        row.power.name.lower(),
+        row.status.name.lower(),
+        row.party,
+        row.account,
+        row.asset,
+        row.quantity,
+        row.expires_ms,
+        len(row.appeals),
+        row.document,
+    )
+
+
+def explain(read: Reading, fields: Fields) -> Decision:
+    """What ``permissions.require`` would decide, and by which rule."""
+    who, code = fields.binary("who", 32), fields.integer("operation", most=255)
+    asset, amount = optional(fields, "asset", 16), fields.integer("amount")
+    if code not in OPERATIONS:
+        raise NoView("bad_arguments", f"there is no operation {code}")
+    read.require_account(who)
+    found = permissions.explain(read.books, read.place, who, code, asset=asset or None, amount=amount)
+    return Decision(
+        who,
+        found.party or b"",
+        read.name(found.party),
+        found.roles,
+        operation_name(OPERATIONS[code]),
+        found.allowed,
+        found.rule,
+        found.why,
+        found.article,
+        tuple(WeighedLine(item.name, item.effect.name.lower(), item.why_not) for item in found.weighed),
+    )

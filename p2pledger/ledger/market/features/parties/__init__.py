@@ -1,0 +1,1 @@
+"""Parties: registration, omnibus accounts, permissions and credentials."""

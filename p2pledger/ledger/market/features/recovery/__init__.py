@@ -1,0 +1,1 @@
+"""Key recovery, and porting away from an expelled custodian."""

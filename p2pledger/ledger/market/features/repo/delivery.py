@@ -1,0 +1,101 @@
+"""Delivery: what has to move when repos change, net, and all of it or nothing.
+
+A running repo says where its collateral is: pledged in the seller's account, or with the buyer. Every event is a list
+of repos before, a list after, and some payments. Only the difference moves. So a roll, a pair-off and a novation
+deliver nothing twice, without rules of their own.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.features.contracts.execution import is_short
+from p2pledger.ledger.market.features.repo.rows import (
+    Delay,
+    RepoRow,
+)
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.move import move
+from p2pledger.ledger.rule import (
+    BlockContext,
+    Refused,
+)
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["Delivery"]
+
+
+@dataclass(slots=True)
+class Delivery:
+    """Changes by asset and account, and of pledges by their reference too. ``operation`` is 0 in due work."""
+
+    operation: int = 0
+    owned: Counter[tuple[bytes, bytes]] = field(default_factory=Counter)
+    pledged: Counter[tuple[bytes, bytes, bytes]] = field(default_factory=Counter)
+
+    def transfer(self, asset: bytes, giver: bytes, taker: bytes, amount: int) -> None:
+        """A negative amount goes the other way."""
+        self.owned[asset, giver] -= amount
+        self.owned[asset, taker] += amount
+
+    def pledge(self, asset: bytes, account: bytes, reference: bytes, amount: int) -> None:
+        """A negative amount is released."""
+        self.pledged[asset, account, reference] += amount
+
+    def change(self, before: RepoRow, *after: RepoRow) -> None:
+        """Adds the collateral that moves when one repo becomes others."""
+        for row, units in ((before, -before.units), *((row, row.units) for row in after)):
+            if row.is_running and row.passes_title:
+                self.transfer(row.asset, row.seller, row.buyer, units)
+            elif row.is_running:
+                self.pledge(row.asset, row.seller, row.pledged_under, units)
+
+    def make(self, books: Books, place: BlockContext) -> None:
+        """For a transaction: moves everything, or refuses."""
+        for movement in self._movements():
+            move(books, place, movement)
+
+    def attempt(self, books: Books, place: BlockContext) -> Delay | None:
+        """For due work: moves everything, or moves nothing and says why, and who is short."""
+        mark, why, short = books.mark(), "", set()
+        for movement in self._movements():
+            try:
+                move(books, place, movement)
+            except Refused as refusal:
+                why = why or f"{asset_text(movement.asset)}: {refusal.rule or refusal.reason.title}"
+                if account := _at_fault(books, movement, refusal):
+                    short.add(account)
+        if not why:
+            return None
+        books.back_to(mark)
+        return Delay(why, tuple(sorted(short)))
+
+    def _movements(self) -> Iterator[Movement]:
+        """Releases come first and new pledges last, so the same units can serve both."""
+        pledged, code = sorted(self.pledged.items()), self.operation
+        for (asset, account, reference), amount in pledged:
+            if amount < 0:
+                spot = Spot(Bucket.PLEDGED, reference)
+                yield Movement(asset, account, spot, account, FREE_SPOT, -amount, Cause.RETURN, code)
+        left = dict(sorted(self.owned.items()))
+        for asset, giver in left:
+            for taken, taker in left:
+                if taken == asset and (amount := min(-left[asset, giver], left[asset, taker])) > 0:
+                    left[asset, giver] += amount
+                    left[asset, taker] -= amount
+                    yield Movement(asset, giver, FREE_SPOT, taker, FREE_SPOT, amount, Cause.OWNER, code)
+        for (asset, account, reference), amount in pledged:
+            if amount > 0:
+                spot = Spot(Bucket.PLEDGED, reference)
+                yield Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, code)
+
+
+def _at_fault(books: Books, movement: Movement, refusal: Refused) -> bytes | None:
+    if refusal.reason is Reason.INELIGIBLE:
+        return movement.target
+    return movement.source if is_short(books, movement.asset, refusal) else None

@@ -1,0 +1,345 @@
+"""The rules of a repo's life-cycle events. Each says what the repo becomes; ``delivery.py`` moves the difference."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from math import ceil
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.features.repo.checks import (
+    require,
+    require_covered,
+    require_day,
+    require_eligible,
+    require_in_force,
+    require_unordered_side,
+    require_unused,
+)
+from p2pledger.ledger.market.features.repo.cover import Prices, shortfall
+from p2pledger.ledger.market.features.repo.delivery import Delivery
+from p2pledger.ledger.market.features.repo.income import caught_up, current_repos
+from p2pledger.ledger.market.features.repo.legs import step, with_late_days
+from p2pledger.ledger.market.features.repo.rows import (
+    ON_TIME,
+    RepoRow,
+    RepoStatus,
+    calendar_under,
+    derived_id,
+    put_repo,
+    require_agreement,
+    require_repo,
+)
+from p2pledger.ledger.rule import (
+    BlockContext,
+    Refused,
+    Rule,
+    require_room,
+)
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.repos import (
+    Adjusted,
+    ChangeRepoRate,
+    DeliverRepoPart,
+    EndRepo,
+    NovateRepo,
+    PairOffRepos,
+    RepoKind,
+    RepriceRepo,
+    RollRepo,
+    SubstituteRepo,
+)
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["RULES"]
+
+
+def _sides(books: Books, identifier: bytes) -> Iterator[bytes]:
+    row = require_repo(books, identifier)
+    yield row.seller
+    yield row.buyer
+
+
+def _open_repo(
+    books: Books, place: BlockContext, identifier: bytes, code: int, by: bytes = b""
+) -> tuple[RepoRow, Prices]:
+    """A repo that both sides, or the one named, may change, with its income noted; and today's prices for it."""
+    row = require_repo(books, identifier)
+    require(row.is_open, f"the repo is {row.status.name.lower().replace('_', ' ')}")
+    for account in (by,) if by else (row.seller, row.buyer):
+        permissions.require(books, place, account, code, asset=row.asset, amount=row.units)
+    [row] = caught_up(books, place, [row])
+    prices = Prices(books, place, require_agreement(books, row.agreement).terms)
+    return with_late_days(replace(row, noted_ms=place.time_ms), prices.day), prices
+
+
+def _change(books: Books, place: BlockContext, delivery: Delivery, before: RepoRow, *after: RepoRow) -> None:
+    delivery.change(before, *after)
+    for row in after:
+        put_repo(books, place, row)
+    delivery.make(books, place)
+
+
+def _with_collateral(prices: Prices, place: BlockContext, row: RepoRow, asset: bytes, units: int = 0) -> RepoRow:
+    """The repo with other collateral; without ``units`` the fewest that cover its cash."""
+    require_eligible(prices.books, place, prices.terms, row.seller, asset, 0)
+    require(prices.of(asset), f"{asset_text(asset)} is worth nothing")
+    units = units or max(1, ceil(row.cash / prices.of(asset)))
+    require_room(0, units)
+    more = units - row.units if asset == row.asset else units
+    require_eligible(prices.books, place, prices.terms, row.seller, asset, max(0, more))
+    return replace(row, asset=asset, units=units)
+
+
+class RepriceRepoRule:
+    """Changes the cash of a repo to what its collateral is worth, or its collateral to what covers the cash.
+
+    who may     both sides together
+    signed by   seller, then buyer
+    needs       an open repo, and no plain pledge if cash is to change; a fresh price; the difference free
+    changes     cash (rounded down) or collateral (rounded up); if the repo has started, the difference moves at once;
+                interest so far stays owed
+    refuses     (unknown_repo), bad_repo, not_permitted, stale_price, overflow, order_stops, insufficient_free, the
+                guards
+    """
+
+    def must_sign(self, books: Books, operation: RepriceRepo) -> Iterator[bytes]:
+        yield from _sides(books, operation.repo)
+
+    def execute(self, books: Books, operation: RepriceRepo, place: BlockContext) -> None:
+        row, prices = _open_repo(books, place, operation.repo, operation.code)
+        delivery = Delivery(operation.code)
+        if operation.adjust is Adjusted.COLLATERAL:
+            _change(books, place, delivery, row, _with_collateral(prices, place, row, row.asset))
+            return
+        require(row.repo_kind is not RepoKind.PLEDGE, "a pledge lends no cash: adjust its collateral")
+        cash = prices.worth(row.asset, row.units)
+        day = max(row.owed_day, prices.day) if row.is_running else row.owed_day
+        owed = row.repurchase_price(day) + cash - row.cash
+        require(min(cash, owed) > 0, f"{asset_text(row.asset)} is worth nothing")
+        require_room(0, max(cash, owed))
+        if cash > row.cash:
+            require_unordered_side(books, place, prices.terms, row.seller)
+        if row.is_running:
+            delivery.transfer(row.money, row.buyer, row.seller, cash - row.cash)
+        _change(books, place, delivery, row, replace(row, cash=cash, owed=owed, owed_day=day))
+
+
+class SubstituteRepoRule:
+    """Exchanges the collateral of a repo.
+
+    who may     both sides together
+    signed by   seller, then buyer
+    needs       an open repo; an eligible security that the buyer may hold; fresh prices; afterwards no shortfall of the
+                seller above the threshold, or before the start collateral that covers the cash
+    changes     the collateral; if the repo has started, the old goes back as the new comes
+    refuses     (unknown_repo), bad_repo, not_permitted, ineligible, holder_limit, stale_price, overflow,
+                order_stops, insufficient_free, the guards, margin_short
+    """
+
+    def must_sign(self, books: Books, operation: SubstituteRepo) -> Iterator[bytes]:
+        yield from _sides(books, operation.repo)
+
+    def execute(self, books: Books, operation: SubstituteRepo, place: BlockContext) -> None:
+        row, prices = _open_repo(books, place, operation.repo, operation.code)
+        after = _with_collateral(prices, place, row, operation.asset, operation.units)
+        permissions.require(books, place, row.seller, operation.code, asset=after.asset, amount=after.units)
+        if row.passes_title:  # Either side may owe more afterwards.
+            for side in (row.seller, row.buyer):
+                require_unordered_side(books, place, prices.terms, side)
+        _change(books, place, Delivery(operation.code), row, after)
+        if not row.is_running:
+            require_covered(prices, row.cash - prices.worth(after.asset, after.units), "collateral after its haircut")
+            return
+        debtor, missing = shortfall(prices, current_repos(books, place, row.agreement))
+        if debtor == row.seller and missing > prices.terms.threshold:
+            require_covered(prices, missing, "the substitution leaves a call open")
+
+
+class ChangeRepoRateRule:
+    """Agrees on another rate from a day on. Given again before that day, it replaces what was agreed.
+
+    who may     both sides together
+    signed by   seller, then buyer
+    needs       an open repo that is not to be rolled; a business day to come, from its start to before its end; no
+                order over what the seller has pledged
+    changes     on that day a new repo replaces it and takes over its interest; nothing moves
+    refuses     (unknown_repo), bad_repo, not_permitted, order_stops
+    """
+
+    def must_sign(self, books: Books, operation: ChangeRepoRate) -> Iterator[bytes]:
+        yield from _sides(books, operation.repo)
+
+    def execute(self, books: Books, operation: ChangeRepoRate, place: BlockContext) -> None:
+        row, prices = _open_repo(books, place, operation.repo, operation.code)
+        day = require_day(calendar_under(books, row.agreement), place, operation.day)
+        require(row.start_day <= day < (row.end_day or day + 1), "the day is not within the term")
+        require(not row.roll_to, "a roll is agreed: change the rate of the new repo")
+        require_unordered_side(books, place, prices.terms, row.seller)
+        put_repo(books, place, replace(row, rate_day=day, next_rate=operation.rate))
+
+
+class RollRepoRule:
+    """Agrees that a repo is renewed at its end.
+
+    who may     both sides together
+    signed by   seller, then buyer
+    needs       an open repo with an end, whose rate is not about to change; a business day after that end; no order
+                over what the seller has pledged
+    changes     at its end the interest is paid, and a new repo with the same cash, rate and collateral replaces it
+    refuses     (unknown_repo), bad_repo, not_permitted, order_stops
+    """
+
+    def must_sign(self, books: Books, operation: RollRepo) -> Iterator[bytes]:
+        yield from _sides(books, operation.repo)
+
+    def execute(self, books: Books, operation: RollRepo, place: BlockContext) -> None:
+        row, prices = _open_repo(books, place, operation.repo, operation.code)
+        day = require_day(calendar_under(books, row.agreement), place, operation.end_day)
+        require(0 < row.end_day < day, "the new end is not after the old one")
+        require(not row.rate_day, "a change of rate is agreed: roll the new repo")
+        require_unordered_side(books, place, prices.terms, row.seller)
+        put_repo(books, place, replace(row, roll_to=day, delay=ON_TIME))
+
+
+class EndRepoRule:
+    """Brings the end of a repo forward, or releases a pledge.
+
+    who may     both sides together; either side for a repo without an end; the buyer to release a plain pledge
+    signed by   by if it is named, else seller, then buyer
+    needs       an open repo; a business day to come that is not after its end; no day with a notice or a release
+    changes     its end; a roll is dropped; a repo that would not have started before that day is cancelled; a released
+                pledge ends at once, and its units are free
+    refuses     (unknown_repo), bad_repo, not_permitted
+    """
+
+    def must_sign(self, books: Books, operation: EndRepo) -> Iterator[bytes]:
+        yield from (operation.by,) if operation.by else _sides(books, operation.repo)
+
+    def execute(self, books: Books, operation: EndRepo, place: BlockContext) -> None:
+        row, prices = _open_repo(books, place, operation.repo, operation.code, operation.by)
+        calendar = calendar_under(books, row.agreement)
+        if operation.by not in (b"", row.buyer) and (operation.release or operation.by != row.seller):
+            raise Refused(Reason.NOT_PERMITTED, "a side gives notice, and the buyer releases")
+        require(not (operation.day and (operation.by or operation.release)), "a notice or a release names no day")
+        if operation.release:
+            require(row.repo_kind is RepoKind.PLEDGE, "only a plain pledge is released")
+            ended = replace(row, status=RepoStatus.ENDED, end_day=prices.day, delay=ON_TIME)
+            _change(books, place, Delivery(operation.code), row, ended)
+            return
+        if operation.by:
+            require(not row.end_day, "a repo with an end day is ended early by both sides")
+            day = calendar.business_day_from(max(prices.day, row.start_day) + 1)
+        else:
+            day = require_day(calendar, place, operation.day)
+            require(day <= (row.end_day or day), "the day is after the end: roll the repo")
+        if not row.is_running and day <= max(row.start_day, prices.day):
+            row = replace(row, status=RepoStatus.CANCELLED)
+        put_repo(books, place, replace(row, end_day=day, roll_to=0, rate_day=row.rate_day if row.rate_day < day else 0))
+
+
+class DeliverRepoPartRule:
+    """Settles a part of a start or an end at once.
+
+    who may     both sides together
+    signed by   seller, then buyer
+    needs       a repo whose start or end is due today or late; fewer units of its collateral than it has; an unused
+                salt; that part of collateral and cash free
+    changes     the repo shrinks to the part, with cash pro rata rounded down, and settles; the rest is a new repo of
+                the same package with the same deadline
+    refuses     (unknown_repo), bad_repo, not_permitted, identifier_used, insufficient_free, the guards
+    """
+
+    def must_sign(self, books: Books, operation: DeliverRepoPart) -> Iterator[bytes]:
+        yield from _sides(books, operation.repo)
+
+    def execute(self, books: Books, operation: DeliverRepoPart, place: BlockContext) -> None:
+        row, prices = _open_repo(books, place, operation.repo, operation.code)
+        units, today = operation.units, require_day(calendar_under(books, row.agreement), place, prices.day)
+        is_renewed = row.is_running and (row.rate_day or row.roll_to)
+        require(0 < row.due_day <= today and not is_renewed, "no delivery is due")
+        require(operation.asset == row.asset, f"the collateral is {asset_text(row.asset)}")
+        require(0 < units < row.units, "a part is more than nothing and less than all")
+        require_unused(books, operation.id)
+        cash, owed = row.cash * units // row.units, row.owed * units // row.units
+        part = replace(row, units=units, cash=cash, owed=owed, paired_with=b"")
+        rest = replace(part, id=operation.id, units=row.units - units, cash=row.cash - cash, owed=row.owed - owed)
+        delivery = Delivery(operation.code)
+        for after in (*step(place, part, today, delivery), rest):
+            put_repo(books, place, after)
+        delivery.make(books, place)
+
+
+class PairOffReposRule:
+    """Ties two repos together: whenever both are due, they settle net, both or neither.
+
+    who may     both sides together
+    signed by   seller, then buyer
+    needs       two open repos under one agreement, in the same security, that are next due on the same day
+    changes     they are paired, and of one package; an earlier pairing of either is dropped
+    refuses     (unknown_repo), bad_repo, not_permitted
+    """
+
+    def must_sign(self, books: Books, operation: PairOffRepos) -> Iterator[bytes]:
+        yield from _sides(books, operation.repo)
+
+    def execute(self, books: Books, operation: PairOffRepos, place: BlockContext) -> None:
+        one, prices = _open_repo(books, place, operation.repo, operation.code)
+        other, _ = _open_repo(books, place, operation.against, operation.code)
+        require(one.id != other.id and one.agreement == other.agreement, "a pair is two repos under one agreement")
+        require(one.asset == other.asset, "their securities differ")
+        is_same_day = max(one.due_day, prices.day) == max(other.due_day, prices.day)
+        require(one.due_day and other.due_day and is_same_day, "they are not due on the same day")
+        for row, partner in ((one, other), (other, one)):
+            put_repo(books, place, replace(row, paired_with=partner.id, package=one.package, delay=ON_TIME))
+
+
+class NovateRepoRule:
+    """Puts a central counterparty between the sides of a repo.
+
+    who may     both sides with the central counterparty
+    signed by   seller, buyer, then ccp
+    needs       an open repo with transfer of title; a master agreement of the central counterparty with each side,
+                under which the collateral is eligible
+    changes     two repos on the same terms replace it; nothing moves
+    refuses     (unknown_repo), bad_repo, not_permitted, ineligible, holder_limit, order_stops
+    """
+
+    def must_sign(self, books: Books, operation: NovateRepo) -> Iterator[bytes]:
+        yield from _sides(books, operation.repo)
+        yield operation.ccp
+
+    def execute(self, books: Books, operation: NovateRepo, place: BlockContext) -> None:
+        row, _ = _open_repo(books, place, operation.repo, operation.code)
+        permissions.require(books, place, operation.ccp, operation.code, asset=row.asset, amount=row.units)
+        require(row.passes_title, "pledged collateral cannot be passed on")
+        require(operation.ccp not in (row.seller, row.buyer), "the central counterparty is a side of the repo")
+        first, second = derived_id(row.id, b"seller"), derived_id(row.id, b"buyer")
+        put_repo(books, place, replace(row, status=RepoStatus.REPLACED, successors=(first, second)))
+        for half in (
+            replace(row, id=first, buyer=operation.ccp, paired_with=second, delay=ON_TIME),
+            replace(row, id=second, seller=operation.ccp, paired_with=first, delay=ON_TIME),
+        ):
+            terms = require_in_force(books, half.agreement).terms
+            require_eligible(books, place, terms, half.seller, half.asset, 0)
+            for side in (half.seller, half.buyer):
+                require_unordered_side(books, place, terms, side)
+            put_repo(books, place, half)
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {
+        RepriceRepo: RepriceRepoRule(),
+        SubstituteRepo: SubstituteRepoRule(),
+        ChangeRepoRate: ChangeRepoRateRule(),
+        RollRepo: RollRepoRule(),
+        EndRepo: EndRepoRule(),
+        DeliverRepoPart: DeliverRepoPartRule(),
+        PairOffRepos: PairOffReposRule(),
+        NovateRepo: NovateRepoRule(),
+    }
+)

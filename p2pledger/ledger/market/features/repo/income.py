@@ -1,0 +1,110 @@
+"""Income of collateral: the issuer pays the holder of record, and the ledger passes it on where the repo says so.
+
+Under a transfer of title the buyer owes the seller what the units earn, even if he has sold them since (*manufactured
+income*). Under a pledge the seller owes it to the buyer if they agreed on that. The debt is collected when the issuer
+has paid, and not before.
+
+Corporate actions know nothing of repos. A repo catches up with the record days that have ended before anything changes
+it, and once a day. So it still has the units that it had on those days.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.corporate_actions import (
+    ActionRow,
+    ActionStatus,
+    open_actions_of,
+    payment_for,
+    require_action,
+)
+from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
+from p2pledger.ledger.market.features.repo.deadlines import delayed, retry_ms
+from p2pledger.ledger.market.features.repo.delivery import Delivery
+from p2pledger.ledger.market.features.repo.rows import (
+    DebtRow,
+    RepoRow,
+    calendar_under,
+    debt_of,
+    put_debt,
+    repos_under,
+)
+from p2pledger.ledger.rule import (
+    BlockContext,
+)
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.repos import (
+    IncomeTo,
+)
+
+__all__ = ["actions_on", "caught_up", "collect_debt", "current_repos"]
+
+_WHILE_PAYING_MS: Final = 60_000
+
+
+def actions_on(books: Books, repos: Sequence[RepoRow]) -> dict[bytes, list[ActionRow]]:
+    """The open corporate actions of the collateral, by asset."""
+    assets = sorted({row.asset for row in repos})
+    return {asset: [require_action(books, each) for each in open_actions_of(books, asset)] for asset in assets}
+
+
+def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow]) -> list[RepoRow]:
+    """Writes the debts of record days that have ended; the repos as they are then.
+
+    The equivalent of a bond that was redeemed in the buyer's hands is its money, which becomes the collateral.
+    """
+    actions, found = actions_on(books, repos), []
+    earned: Counter[tuple[bytes, bytes, bytes, bytes]] = Counter()
+    for before in repos:
+        row = before
+        payer, payee = (row.buyer, row.seller) if row.passes_title else (row.seller, row.buyer)
+        is_passed_on = row.is_running and (row.passes_title or row.income is IncomeTo.BUYER)
+        for action in actions[before.asset] if is_passed_on else ():
+            if action.terms.kind is ActionKind.REDEMPTION:
+                if row.passes_title and action.status in (ActionStatus.PAYING, ActionStatus.PAID):
+                    proceeds = payment_for(action.terms, before.units)
+                    row = replace(row, asset=action.terms.money, units=proceeds, noted_ms=place.time_ms)
+            elif before.noted_ms < action.record_ms <= place.time_ms:
+                earned[row.agreement, payer, payee, action.terms.id] += before.units
+                row = replace(row, noted_ms=place.time_ms)
+        if row is not before:
+            books.put(RepoRow, RepoRow.key(row.id), row)
+        found.append(row)
+    for (agreement, payer, payee, identifier), more in earned.items():
+        action = require_action(books, identifier)
+        debt = debt_of(books, agreement, payer, payee, action.terms.money, identifier)
+        units = min(debt.units + more, U64_MAX)
+        debt = replace(debt, units=units, amount=payment_for(action.terms, units))
+        put_debt(books, debt, max(action.pay_ms, place.time_ms))
+    return found
+
+
+def current_repos(books: Books, place: BlockContext, agreement: bytes) -> list[RepoRow]:
+    """The open repos of an agreement, caught up."""
+    return caught_up(books, place, repos_under(books, agreement))
+
+
+def collect_debt(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Due work: pays a debt from the payer's free money, whole or not at all."""
+    debt = books.row(DebtRow, DebtRow.key(reference))
+    assert debt is not None, "a debt is due that nobody owes"
+    if debt.action and (action := require_action(books, debt.action)).status is not ActionStatus.PAID:
+        wait_ms = RETRY_MS if action.missing else _WHILE_PAYING_MS
+        put_debt(books, debt, max(action.pay_ms, place.time_ms + wait_ms))
+        return 1
+    delivery = Delivery()
+    delivery.transfer(debt.money, debt.payer, debt.payee, debt.amount)
+    failure, calendar = delivery.attempt(books, place), calendar_under(books, debt.agreement)
+    if failure is None:
+        put_debt(books, debt, 0)
+        return 2
+    if calendar.is_business_day(calendar.day_of(place.time_ms)):
+        debt = replace(debt, delay=delayed(books, place, debt.agreement, debt.delay, failure))
+    put_debt(books, debt, retry_ms(calendar, place, debt.delay))
+    return 2

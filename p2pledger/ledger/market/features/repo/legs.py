@@ -1,0 +1,156 @@
+"""The legs of a repo: the ledger settles its start and its end, collateral against cash.
+
+    a start that fails   is tried until its deadline, and then cancelled. Interest runs from the day it settles
+    an end that fails    is tried until it settles. After its deadline the other side may close out. Interest runs on
+                         only while the seller alone is short
+
+Repos that were paired off settle together or not at all. The two halves of a novation try that first, so the central
+counterparty needs nothing of its own. If that fails, each half settles alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import CalendarRow
+from p2pledger.ledger.market.features.repo.cover import margin_of
+from p2pledger.ledger.market.features.repo.deadlines import delayed, retry_ms
+from p2pledger.ledger.market.features.repo.delivery import Delivery
+from p2pledger.ledger.market.features.repo.income import caught_up
+from p2pledger.ledger.market.features.repo.rows import (
+    ON_TIME,
+    Delay,
+    RepoRow,
+    RepoStatus,
+    calendar_under,
+    debts_under,
+    derived_id,
+    put_repo,
+    require_agreement,
+    require_repo,
+)
+from p2pledger.ledger.rule import (
+    BlockContext,
+)
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.repos import (
+    RepoKind,
+)
+
+__all__ = ["release_idle_margin", "settle_repo", "step", "with_late_days"]
+
+_COST: Final = 8
+"""Of a try to settle one repo, in settled legs."""
+
+
+def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Due work: the next step of a repo, and of the one that it is paired with."""
+    row = require_repo(books, reference)
+    calendar = calendar_under(books, row.agreement)
+    today = calendar.day_of(place.time_ms)
+    if today < row.due_day or not calendar.is_business_day(today):
+        put_repo(books, place, row, calendar.next_settlement_ms(row.due_day, place.time_ms + 1))
+        return _COST
+    group = [with_late_days(each, today) for each in caught_up(books, place, [row, *_partner(books, row, today)])]
+    cost, failure = _COST * len(group), _attempt(books, place, group, today)
+    if failure and group[-1].agreement != row.agreement:
+        group = group[:1]
+        failure = _attempt(books, place, group, today)
+    if failure:
+        _postpone(books, place, calendar, group, failure)
+    return cost
+
+
+def with_late_days(row: RepoRow, today: int) -> RepoRow:
+    """The repo with today as its end, if only its seller has kept it from ending."""
+    if row.is_running and row.delay.short == (row.seller,) and not row.rate_day:
+        return replace(row, end_day=max(row.end_day, today))
+    return row
+
+
+def _partner(books: Books, row: RepoRow, today: int) -> list[RepoRow]:
+    if not row.paired_with:
+        return []
+    other = require_repo(books, row.paired_with)
+    changes_rate = any(each.is_running and each.rate_day for each in (row, other))
+    return [other] if other.paired_with == row.id and 0 < other.due_day <= today and not changes_rate else []
+
+
+def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery) -> list[RepoRow]:
+    """What a repo becomes by its next step. What has to move for that is added to the delivery."""
+    row, repaid = replace(row, delay=ON_TIME, noted_ms=place.time_ms), 0
+    if not row.is_running and 0 < row.end_day < today:
+        after = [replace(row, status=RepoStatus.CANCELLED)]
+    elif not row.is_running:
+        after = [replace(row, status=RepoStatus.RUNNING, start_day=today, owed_day=today)]
+        repaid = 0 if row.repo_kind is RepoKind.PLEDGE else -row.cash
+    elif row.rate_day:
+        day = max(row.rate_day, row.owed_day)
+        after = _renewed(row, day, replace(row, rate=row.next_rate, owed=row.repurchase_price(day)))
+    elif row.roll_to:
+        after = _renewed(row, row.end_day, replace(row, end_day=max(row.roll_to, row.end_day), owed=row.cash))
+        repaid = row.repurchase_price(today) - row.cash
+    else:
+        after, repaid = [replace(row, status=RepoStatus.ENDED)], row.repurchase_price(today)
+    delivery.change(row, *after)
+    delivery.transfer(row.money, row.seller, row.buyer, repaid)
+    return after
+
+
+def _renewed(old: RepoRow, day: int, new: RepoRow) -> list[RepoRow]:
+    identifier = derived_id(old.id, b"next")
+    return [
+        replace(old, status=RepoStatus.REPLACED, end_day=day, successors=(identifier,)),
+        replace(new, id=identifier, start_day=day, owed_day=day, rate_day=0, roll_to=0),
+    ]
+
+
+def release_idle_margin(books: Books, agreement: bytes, delivery: Delivery) -> bool:
+    """Adds the return of all margin to a delivery if nothing is owed any more; whether that is so."""
+    row = require_agreement(books, agreement)
+    if row.open_count or debts_under(books, agreement):
+        return False
+    for each in margin_of(books, row.terms):
+        delivery.pledge(each.asset, each.account, each.reference, -each.units)
+    return True
+
+
+def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today: int) -> Delay | None:
+    mark, delivery = books.mark(), Delivery()
+    for row in group:
+        for after in step(place, row, today, delivery):
+            put_repo(books, place, after)
+    for row in group:
+        _hand_on_partner(books, require_repo(books, row.id))
+    # Margin comes back with the last repurchase, so nobody needs that money twice.
+    for agreement in sorted({row.agreement for row in group}):
+        release_idle_margin(books, agreement, delivery)
+    failure = delivery.attempt(books, place)
+    if failure:
+        books.back_to(mark)
+    return failure
+
+
+def _hand_on_partner(books: Books, row: RepoRow) -> None:
+    """The partner of a repo that was renewed, or the partner's own successor, is paired with the new one."""
+    if row.successors and row.paired_with:
+        partner = require_repo(books, row.paired_with)
+        partner = require_repo(books, partner.successors[0]) if partner.successors else partner
+        if partner.paired_with == row.id:
+            books.put(RepoRow, RepoRow.key(partner.id), replace(partner, paired_with=row.successors[0]))
+
+
+def _postpone(
+    books: Books, place: BlockContext, calendar: CalendarRow, group: Sequence[RepoRow], failure: Delay
+) -> None:
+    rows = [replace(row, delay=delayed(books, place, row.agreement, row.delay, failure)) for row in group]
+    lapsed = [row.id for row in rows if row.delay.is_overdue and not row.is_running]
+    for row in rows:
+        if row.id in lapsed:
+            put_repo(books, place, replace(row, status=RepoStatus.CANCELLED))
+        elif lapsed:  # Alone it moves other amounts, which nobody was late with yet.
+            put_repo(books, place, replace(row, delay=ON_TIME))
+        else:
+            put_repo(books, place, row, retry_ms(calendar, place, row.delay))

@@ -1,0 +1,79 @@
+"""Margin calls: the ledger values all repos of an agreement together, at the settlement time of each business day.
+
+A shortfall above the threshold is called in full. Until the deadline the debtor chooses how to meet it. Then the ledger
+pledges his free money, and if that is too little he is in default. Without a fresh price nobody is called, nobody
+defaults, and the publishers have a task.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
+from p2pledger.ledger.market.features.repo.cover import Prices, shortfall
+from p2pledger.ledger.market.features.repo.deadlines import delayed, retry_ms
+from p2pledger.ledger.market.features.repo.delivery import Delivery
+from p2pledger.ledger.market.features.repo.income import actions_on, current_repos
+from p2pledger.ledger.market.features.repo.legs import release_idle_margin
+from p2pledger.ledger.market.features.repo.rows import (
+    ON_TIME,
+    AgreementRow,
+    Delay,
+    RepoRow,
+    calendar_under,
+    debts_under,
+    put_agreement,
+    require_agreement,
+)
+from p2pledger.ledger.rule import (
+    BlockContext,
+    Refused,
+)
+from p2pledger.primitives.making import replace
+
+__all__ = ["value_agreement"]
+
+_COST: Final = 4
+"""Of a valuation, in settled legs, beside one for each repo, debt and corporate action that it reads."""
+
+
+def value_agreement(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Due work: notes income, and makes, renews or drops the margin call."""
+    row, delivery = require_agreement(books, reference), Delivery()
+    if row.net_payer or release_idle_margin(books, reference, delivery):
+        delivery.make(books, place)
+        put_agreement(books, replace(row, call=ON_TIME, called=0, untold=""), 0)
+        return _COST
+    repos, calendar = current_repos(books, place, reference), calendar_under(books, reference)
+    today = calendar.day_of(place.time_ms)
+    if calendar.is_business_day(today) and (row.called or place.time_ms >= calendar.settlement_ms(today)):
+        row = _valued(books, place, row, repos)
+    # It wakes on closed days too: the issuer of the collateral may pay by another calendar.
+    actions = [action for listed in actions_on(books, repos).values() for action in listed]
+    times = [calendar.settlement_ms(today), calendar.settlement_ms(today + 1), *(each.record_ms for each in actions)]
+    if row.called or row.untold:
+        times.append(retry_ms(calendar, place, row.call))
+    put_agreement(books, row, min((each for each in times if each > place.time_ms), default=place.time_ms + RETRY_MS))
+    return _COST + len(repos) + len(actions) + len(debts_under(books, reference))
+
+
+def _valued(books: Books, place: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:
+    terms, covered = row.terms, replace(row, call=ON_TIME, called=0, untold="")
+    try:
+        debtor, missing = shortfall(Prices(books, place, terms), repos)
+    except Refused as refusal:
+        return replace(row, untold=refusal.rule)
+    if missing <= terms.threshold:
+        return covered
+    call = delayed(books, place, terms.id, row.call, Delay(short=(debtor,)))
+    if call.is_overdue:
+        delivery = Delivery()
+        delivery.pledge(terms.money, debtor, terms.id, missing)
+        failure = delivery.attempt(books, place)
+        if failure is None:
+            return covered
+        if not failure.short:  # The money is blocked for everybody: the grace period begins again.
+            call = delayed(books, place, terms.id, ON_TIME, call)
+    return replace(covered, call=call, called=missing)

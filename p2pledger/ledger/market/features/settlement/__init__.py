@@ -1,0 +1,1 @@
+"""Settlement instructions, from entry through matching to delivery versus payment."""

@@ -1,0 +1,285 @@
+"""Agreement: how an instruction is completed, finds its counterpart and is matched, or ends without that.
+
+**Who agrees.** Who makes an instruction agrees to it. The counterparty, where one is named, and everybody who gives,
+affirm the digest over its days and all legs, each in a transaction of his own. Each of them is a *participant* and has
+a row in AFFIRMATIONS, which also carries his hold flag and his wish to cancel. An account can authorise a venue once
+and for all: then it need not affirm that venue's instructions, if they move a security. (The row lies in AFFIRMATIONS
+too, under the venue's account.)
+
+    matched when     the counterparty agrees: it affirms, or enters an instruction of its own that matches
+                     no counterparty is named: all participants have affirmed
+                     it comes from a venue: on arrival
+    can be locked    when it is matched, all participants have affirmed, and nobody holds it
+
+**Two instructions that match** become one: that of the seller (who takes the first cash) is the *principal*, since his
+cash counts within the tolerance; without cash, the one that came first. The other follows: whatever happens to the
+principal is written into both rows, and each operation that names either acts on the principal.
+
+**Cancelling** needs the maker alone before it is matched; both parties after, or all participants where there are not
+just two; nobody can once it is locked.
+
+Trades between two parties are entered and matched by the core, from the same rows (``native/entering.c``): what changes
+here changes there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.markets import first_attempt_ms
+from p2pledger.ledger.market.conditions.parties import holder_of, same_party
+from p2pledger.ledger.market.conditions.venues import require_on
+from p2pledger.ledger.market.features.settlement import matching
+from p2pledger.ledger.market.features.settlement.closures import has_more_time, moved_on
+from p2pledger.ledger.market.features.settlement.credit.usage import free_credit, use_commitments, use_limits
+from p2pledger.ledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Matched,
+    Moment,
+    Processing,
+    affirmation_key,
+    leg_key,
+    leg_rule,
+    legs_of,
+    participants_of,
+    put_instruction,
+    require_instruction,
+    require_participant,
+    settlement_day,
+    waiting_reason,
+    with_due,
+)
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset, shortened
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "close",
+    "expire_instruction",
+    "match_if_all_agree",
+    "match_instruction",
+    "statement_of",
+    "take_legs",
+    "with_participant",
+]
+
+
+def take_legs(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[Leg]) -> None:
+    """Adds legs behind those that are there, and enters the instruction with the last one."""
+    if row.legs_there + len(legs) > row.leg_count:
+        raise Refused(Reason.BAD_LEGS, f"{row.leg_count} legs were announced")
+    from_venue = row.origin is Origin.VENUE
+    known: set[bytes] = set()
+    kinds: dict[bytes, AssetKind] = {}
+    for index, leg in enumerate(legs, row.legs_there):
+        try:
+            if leg.amount == 0:
+                raise Refused(Reason.ZERO_AMOUNT)
+            if leg.giver == leg.taker or (from_venue and same_party(books, leg.giver, leg.taker)):
+                raise Refused(Reason.SELF_TRADE)
+            for account in (leg.giver, leg.taker):
+                if account not in known:
+                    require_account(books, account)
+                    known.add(account)
+            if leg.asset not in kinds:
+                kinds[leg.asset] = require_asset(books, leg.asset).kind
+                if from_venue and kinds[leg.asset] is AssetKind.SECURITY:
+                    require_on(books, leg.asset, holder_of(books, row.by))
+        except Refused as refusal:
+            raise Refused(refusal.reason, leg_rule(index, refusal)) from None
+        books.put(LegRow, leg_key(identifier, index), LegRow(leg.giver, leg.taker, leg.asset, leg.amount))
+    for giver in dict.fromkeys(leg.giver for leg in legs):
+        row = with_participant(
+            books, identifier, row, giver, affirmed=from_venue and _has_authorised(books, row.by, giver)
+        )
+    row = replace(row, legs_there=row.legs_there + len(legs), legs_digest=legs_digest(legs, row.legs_digest))
+    if row.legs_there == row.leg_count:
+        _enter(books, place, identifier, row)
+    else:
+        put_instruction(books, identifier, row)
+
+
+def with_participant(
+    books: Books, identifier: bytes, row: InstructionRow, account: bytes, *, affirmed: bool
+) -> InstructionRow:
+    """The row with one who must agree, unless he stands there already."""
+    key = affirmation_key(identifier, account)
+    if books.row(AffirmationRow, key) is not None:
+        return row
+    books.put(AffirmationRow, key, AffirmationRow(affirmed))
+    return replace(row, participants=row.participants + 1, affirmed=row.affirmed + affirmed)
+
+
+def _has_authorised(books: Books, venue: bytes, account: bytes) -> bool:
+    row = books.row(AffirmationRow, affirmation_key(venue, account))
+    return row is not None and row.affirmed
+
+
+def _enter(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """All legs are there: the instruction is accepted, and finds its counterpart or waits for it."""
+    calendar = require_calendar(books, row.calendar)
+    row = moved_on(books, row)
+    day = settlement_day(calendar, row.effective_day, place.time_ms, place.rules_version)
+    row = replace(
+        row,
+        processing=Processing.ACCEPTED,
+        entry=Moment(place.height, place.time_ms),
+        effective_day=day,
+        settle_from_ms=calendar.opening_ms(day),
+        calendar_version=calendar.version,
+    )
+    if row.origin is Origin.VENUE:
+        if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
+            row = _without_authority(books, identifier, row)
+        else:
+            row = use_commitments(books, place, identifier, row)
+        match_instruction(books, place, identifier, row)
+        return
+    if not row.counterparty:
+        match_if_all_agree(books, place, identifier, row)
+        return
+    statement = statement_of(books, identifier, row)
+    found = matching.find(books, statement)
+    if found is not None:
+        _join(books, place, identifier, row, found, statement)
+        return
+    matching.wait(books, identifier, statement)
+    reason, neighbour = IsoReason.CMIS, matching.nearest(books, statement)
+    if neighbour is not None:
+        other, text = neighbour
+        reason = IsoReason(text)
+        books.put(InstructionRow, other, replace(require_instruction(books, other), reason=reason))
+    put_instruction(books, identifier, replace(row, reason=reason))
+
+
+def _without_authority(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """The row of a venue's instruction about money alone: who gives affirms it, whatever he authorised the venue to.
+
+    No depository admits money to a venue; one that was switched off everywhere could still empty his account.
+    """
+    for account, said in list(participants_of(books, identifier)):
+        if said.affirmed and account != row.by:
+            books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=False))
+            row = replace(row, affirmed=row.affirmed - 1)
+    return row
+
+
+def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matching.Statement:
+    """What an instruction says, as it is compared with others."""
+    legs = legs_of(books, identifier)
+    kinds = {asset: require_asset(books, asset).kind for asset in dict.fromkeys(leg.asset for leg in legs)}
+    return matching.Statement.of(
+        by=row.by,
+        counterparty=row.counterparty,
+        reference=row.reference,
+        trade_day=row.trade_day,
+        settle_day=row.settle_day,
+        calendar=row.calendar,
+        tolerance=row.tolerance,
+        legs=[(Leg(leg.giver, leg.taker, leg.asset, leg.amount), kinds[leg.asset]) for leg in legs],
+    )
+
+
+def match_instruction(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """It is matched: from now on it is due at the settlement times of its calendar, from its day on."""
+    use_limits(books, identifier, row)
+    calendar = require_calendar(books, row.calendar)
+    row = moved_on(books, row)
+    due_ms = first_attempt_ms(books, calendar, row.effective_day, place.time_ms)
+    row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
+    reason = waiting_reason(calendar, row, place.time_ms)
+    put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule=""))
+
+
+def match_if_all_agree(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Matches it if all participants have affirmed; writes the row in any case."""
+    if row.affirmed == row.participants:
+        match_instruction(books, place, identifier, row)
+    else:
+        put_instruction(books, identifier, replace(row, reason=IsoReason.NMAT))
+
+
+def _join(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    other: bytes,
+    statement: matching.Statement,
+) -> None:
+    """Two instructions match: one becomes the principal, the other follows."""
+    other_row = require_instruction(books, other)
+    matching.strike_counterpart(books, other, statement)
+    legs, other_legs = legs_of(books, identifier), legs_of(books, other)
+    mine_counts = _sells(books, row.by, legs) and not _sells(books, other_row.by, other_legs)
+    if mine_counts:
+        principal, head, follower, tail = identifier, row, other, other_row
+    else:
+        principal, head, follower, tail = other, other_row, identifier, row
+    tail = with_due(books, follower, tail, None, 0)
+    same_legs = head.legs_digest == tail.legs_digest
+    for account, said in list(participants_of(books, follower)):
+        # Who instructed agrees to the counterpart within the tolerance; others agreed to the legs that they saw.
+        agrees = account == tail.by or (said.affirmed and same_legs)
+        head = _carry(books, principal, head, account, AffirmationRow(agrees, said.held))
+    books.put(InstructionRow, follower, replace(tail, pair=principal, is_principal=False))
+    head = moved_on(books, head)
+    day = max(head.effective_day, tail.effective_day)
+    calendar = require_calendar(books, head.calendar)
+    head = replace(head, pair=follower, effective_day=day, settle_from_ms=calendar.opening_ms(day))
+    match_instruction(books, place, principal, head)
+
+
+def _sells(books: Books, by: bytes, legs: Sequence[LegRow]) -> bool:
+    """Whether the first cash of these legs goes to this account, or to its party."""
+    for leg in legs:
+        if require_asset(books, leg.asset).kind is AssetKind.MONEY:
+            return same_party(books, by, leg.taker)
+    return False
+
+
+def _carry(
+    books: Books, identifier: bytes, row: InstructionRow, account: bytes, said: AffirmationRow
+) -> InstructionRow:
+    """What a participant said to the follower counts for the principal too."""
+    row = with_participant(books, identifier, row, account, affirmed=False)
+    key = affirmation_key(identifier, account)
+    present = require_participant(books, identifier, account)
+    now = AffirmationRow(present.affirmed or said.affirmed, present.held or said.held, present.cancels)
+    books.put(AffirmationRow, key, now)
+    return replace(
+        row,
+        affirmed=row.affirmed + now.affirmed - present.affirmed,
+        holds=row.holds + now.held - present.held,
+    )
+
+
+def close(
+    books: Books, identifier: bytes, row: InstructionRow, processing: Processing, reason: IsoReason, rule: str = ""
+) -> None:
+    """Ends an instruction that holds no units: it leaves the queue, and is no longer looked for."""
+    free_credit(books, identifier, row)
+    if row.processing is Processing.ACCEPTED and row.matched is Matched.UNMATCHED and row.counterparty:
+        matching.strike(books, identifier, statement_of(books, identifier, row))
+    row = with_due(books, identifier, row, None, 0)
+    put_instruction(books, identifier, replace(row, processing=processing, reason=reason, rule=shortened(rule)))
+
+
+def expire_instruction(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Due work: an instruction that is not matched in time is cancelled; one that lacks legs is rejected."""
+    row = books.row(InstructionRow, reference)
+    if row is None or not row.is_open or row.matched is Matched.MATCHED or has_more_time(books, place, reference, row):
+        return 1
+    if row.processing is Processing.PENDING:
+        close(books, reference, row, Processing.REJECTED, IsoReason.LATE)
+    else:
+        close(books, reference, row, Processing.CANCELLED, IsoReason.CANS, "not matched in time")
+    return 1

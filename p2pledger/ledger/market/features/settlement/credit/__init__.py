@@ -1,0 +1,1 @@
+"""Credit limits and positions committed to a venue."""

@@ -1,0 +1,222 @@
+"""What a trade uses of limits and committed positions, from its entry to its end.
+
+    when                                 what happens                                          function
+    a venue's trade is entered           its legs use the givers' positions at that venue      use_commitments
+    it is matched and all have affirmed  its legs use limits                                   use_limits
+    it is cut or replaced                the new instructions take over what it uses           pass_credit
+    just before its units are taken      what it used of positions becomes free units          draw_commitments
+    it settles or is cancelled           all that it still uses is freed                       free_credit
+
+Limits wait for everybody's consent, or a stranger's instruction could use up a credit line. Each leg notes what it
+took of which counter, and frees exactly that: a limit that is set later does not count earlier trades.
+
+The core does the same for common trades (``native/credit.c``): what changes here changes there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Annotated, ClassVar, Final, TypeVar
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.limits import LimitRow, limit_key, require_within
+from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
+from p2pledger.ledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    LegRow,
+    affirmation_key,
+    leg_key,
+    leg_rule,
+    legs_of,
+    require_participant,
+)
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.credit import LimitKind
+from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
+
+__all__ = ["UseRow", "committed_to", "draw_commitments", "free_credit", "pass_credit", "use_commitments", "use_limits"]
+
+_Counted = TypeVar("_Counted", LimitRow, CommitmentRow)
+_KINDS: Final = tuple(LimitKind)
+
+
+@dataclass(frozen=True, slots=True)
+class UseRow(PartRow):
+    """CREDIT, under the key of a leg: what it uses of its giver's position, and of a limit of each kind.
+
+    A row of zeros is not kept.
+    """
+
+    table: ClassVar[Table] = Table.CREDIT
+    kind: ClassVar[int] = 6
+
+    committed: int = 0
+    limits: tuple[int, ...] = (0,) * len(_KINDS)
+    counted_for: Annotated[tuple[bytes, ...], since(4)] = ()
+    """Of a leg that has taken this over: giver, taker and venue of the first one. The core leaves such rows alone."""
+
+    def sides(self, row: InstructionRow, leg: LegRow) -> tuple[bytes, ...]:
+        """The giver, the taker and the venue whose counters it uses."""
+        return self.counted_for or (leg.giver, leg.taker, row.by)
+
+
+_NO_USE: Final = UseRow()
+
+
+def _put_use(books: Books, identifier: bytes, index: int, use: UseRow) -> None:
+    books.put(UseRow, UseRow.key(leg_key(identifier, index)), use if use.committed or any(use.limits) else None)
+
+
+def _uses(books: Books, identifier: bytes) -> list[tuple[int, LegRow, UseRow]]:
+    """(number, leg, what it uses) of the legs that use something."""
+    if books.is_empty(Table.CREDIT):
+        return []
+    return [
+        (index, leg, use)
+        for index, leg in enumerate(legs_of(books, identifier))
+        if (use := books.row(UseRow, UseRow.key(leg_key(identifier, index)))) is not None
+    ]
+
+
+def _key_for(kind: LimitKind, row: InstructionRow, leg: LegRow, use: UseRow = _NO_USE) -> bytes:
+    giver, taker, venue = use.sides(row, leg)
+    account = taker if kind is LimitKind.TRUST else giver
+    return limit_key(kind, account, leg.asset, venue if kind is LimitKind.VENUE else taker)
+
+
+def _position_for(books: Books, row: InstructionRow, leg: LegRow, use: UseRow) -> tuple[Position, CommitmentRow]:
+    giver, _, venue = use.sides(row, leg)
+    position = Position(giver, leg.asset, venue)
+    commitment = position.read(books)
+    assert commitment is not None, "the state is broken: a trade uses a position that is not there"
+    return position, commitment
+
+
+def _used(row: _Counted, amount: int) -> _Counted:
+    return replace(row, used=row.used + amount, peak=max(row.peak, row.used + amount))
+
+
+def _freed(row: _Counted, amount: int) -> _Counted:
+    assert amount <= row.used, "the state is broken: a trade frees more than is used"
+    return replace(row, used=row.used - amount, freed=min(row.freed + amount, U64_MAX))
+
+
+def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Takes what a venue's new trade gives from the positions at that venue; ``over_limit`` beyond a capped one.
+
+    A giver whose legs are all covered has agreed by setting the units aside. Returns the row with these affirmations.
+    """
+    if books.is_empty(Table.CREDIT):
+        return row
+    is_covered: dict[bytes, bool] = {}
+    for index, leg in enumerate(legs_of(books, identifier)):
+        position, part = Position(leg.giver, leg.asset, row.by), 0
+        commitment = position.read(books)
+        if commitment is not None and place.time_ms < commitment.ends_ms:
+            part = min(leg.amount, position.available(books, commitment))
+            if commitment.is_capped and part < leg.amount:
+                raise Refused(Reason.OVER_LIMIT, f"leg {index}: committed position in {asset_text(leg.asset)}")
+            if part:
+                position.write(books, replace(_used(commitment, part), reserved=max(0, commitment.reserved - part)))
+                _put_use(books, identifier, index, UseRow(part))
+        is_covered[leg.giver] = is_covered.get(leg.giver, True) and part == leg.amount
+    for giver, covered in is_covered.items():
+        if covered and not (said := require_participant(books, identifier, giver)).affirmed:
+            books.put(AffirmationRow, affirmation_key(identifier, giver), replace(said, affirmed=True))
+            row = replace(row, affirmed=row.affirmed + 1)
+    return row
+
+
+def use_limits(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Counts a matched trade against all limits, if its last affirmation has just come; ``over_limit`` beyond one."""
+    if row.affirmed != row.participants or books.is_empty(Table.CREDIT):
+        return
+    for index, leg in enumerate(legs_of(books, identifier)):
+        use = books.row(UseRow, UseRow.key(leg_key(identifier, index))) or _NO_USE
+        try:
+            amounts = tuple([_use_limit(books, identifier, row, leg, kind, use.committed) for kind in _KINDS])
+        except Refused as refusal:
+            raise Refused(refusal.reason, leg_rule(index, refusal)) from None
+        if any(amounts):
+            _put_use(books, identifier, index, UseRow(use.committed, amounts))
+
+
+def _use_limit(
+    books: Books, identifier: bytes, row: InstructionRow, leg: LegRow, kind: LimitKind, committed: int
+) -> int:
+    key = _key_for(kind, row, leg)
+    limit = books.row(LimitRow, key)
+    if limit is None or not limit.is_active or (kind is LimitKind.VENUE and row.origin is not Origin.VENUE):
+        return 0
+    amount = leg.amount - committed if kind is LimitKind.CREDIT else leg.amount
+    require_within(books, key, limit, amount)
+    if kind is LimitKind.TRUST and books.row(AffirmationRow, affirmation_key(identifier, leg.taker)) is None:
+        return 0  # He has no say in this delivery, so it must not block his own trades.
+    books.put(LimitRow, key, _used(limit, amount))
+    return amount
+
+
+def committed_to(books: Books, identifier: bytes, row: InstructionRow) -> dict[tuple[bytes, bytes], int]:
+    """(giver, asset) -> the committed units that wait for this trade."""
+    found: dict[tuple[bytes, bytes], int] = {}
+    for _, leg, use in _uses(books, identifier):
+        if use.committed:
+            position, commitment = _position_for(books, row, leg, use)
+            side = leg.giver, leg.asset
+            found[side] = min(found.get(side, 0) + use.committed, position.units(books, commitment))
+    return found
+
+
+def pass_credit(books: Books, identifier: bytes, row: InstructionRow, piece: bytes, taken: Mapping[int, int]) -> None:
+    """Hands what a trade uses to a piece of it, as far as the piece's amounts go. No counter changes; it never refuses.
+
+    ``taken``: the number of a leg of the trade -> the number of the piece's leg that stands for it.
+    """
+    for index, leg, use in _uses(books, identifier):
+        if index not in taken:
+            continue
+        share = books.row(LegRow, leg_key(piece, taken[index]))
+        assert share is not None, "a piece is written before it takes over credit"
+        committed = min(use.committed, share.amount) if share.giver == leg.giver else 0
+        passed = [min(amount, share.amount) for amount in use.limits]
+        passed[LimitKind.CREDIT] = min(passed[LimitKind.CREDIT], share.amount - committed)
+        kept = tuple([amount - part for amount, part in zip(use.limits, passed, strict=True)])
+        _put_use(books, piece, taken[index], UseRow(committed, tuple(passed), use.sides(row, leg)))
+        _put_use(books, identifier, index, replace(use, committed=use.committed - committed, limits=kept))
+
+
+def draw_commitments(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int) -> None:
+    """Makes the committed units of a trade free, for the caller to take them. It never refuses."""
+    for index, leg, use in _uses(books, identifier):
+        if use.committed:
+            position, commitment = _position_for(books, row, leg, use)
+            position.write(books, _freed(commitment, use.committed))
+            _put_use(books, identifier, index, replace(use, committed=0))
+            there = min(use.committed, position.units(books, commitment))
+            position.give_back(books, place, commitment, there, operation)
+
+
+def free_credit(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Frees all that a trade still uses. It never refuses."""
+    for index, leg, use in _uses(books, identifier):
+        if use.committed:
+            position, commitment = _position_for(books, row, leg, use)
+            position.write(books, _freed(commitment, use.committed))
+            if not commitment.is_capped:  # The time of entry has passed, so the next due work returns the units.
+                schedule(books, row.entry.time_ms, DueKind.RETURN_COMMITTED, commitment.reference)
+        for kind, amount in zip(_KINDS, use.limits, strict=True):
+            if amount:
+                key = _key_for(kind, row, leg, use)
+                limit = books.row(LimitRow, key)
+                assert limit is not None, "the state is broken: a trade uses a limit that is not there"
+                books.put(LimitRow, key, _freed(limit, amount))
+        _put_use(books, identifier, index, _NO_USE)

@@ -1,0 +1,90 @@
+"""Limits and committed positions as a desk reads them: the view, the tasks, and pre-trade checks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pledger import core
+from p2pledger.ledger import queries
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.limits import LimitRow, available_under, limit_prefix
+from p2pledger.ledger.market.conditions.parties import has_role
+from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
+from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.ledger.market.reading.readers import Reader
+from p2pledger.ledger.tables import PART_KEY_WIDTH, Table
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.credit import LimitKind
+from p2pledger.primitives.market.parties import Role
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, LimitLine, Limits
+from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.text.amounts import amount_text
+
+__all__ = ["check_trades", "limit_tasks", "limits"]
+
+
+def limits(read: Reading, fields: Fields) -> Limits:
+    """The limits and positions that a party has or has granted; without a party all that the reader may see."""
+    party, after = optional(fields, "party"), optional(fields, "after", PART_KEY_WIDTH)
+    accounts = set(read.accounts_for("the limits of", party)) if party else None
+    lines: list[LimitLine] = []
+    for key, data in queries.rows(read.version, Table.CREDIT, after=after or None):
+        if key[0] > CommitmentRow.kind:
+            break
+        limit = None if key[0] == CommitmentRow.kind else LimitRow.decode(data)
+        sides = key[1:33], key[49:] if limit is None else limit.grantor
+        if read.scope.may_read_any(sides) if accounts is None else not accounts.isdisjoint(sides):
+            lines.append(_position_line(read, key, data) if limit is None else _limit_line(read, key, limit))
+            if len(lines) == PAGE:
+                return Limits(tuple(lines), key)
+    return Limits(tuple(lines), b"")
+
+
+def _limit_line(read: Reading, key: bytes, row: LimitRow) -> LimitLine:
+    asset = key[33:49]
+    available = available_under(read.books, key, row) if row.is_active else 0
+    return LimitLine(
+        LimitKind(key[0]).name.lower(), key[1:33], row.grantor, asset, read.decimals(asset), row.is_active,
+        row.limit, row.used, available, row.peak, row.freed,
+    )  # fmt: skip
+
+
+def _position_line(read: Reading, key: bytes, data: bytes) -> LimitLine:
+    position, row = Position(key[1:33], key[33:49], key[49:]), CommitmentRow.decode(data)
+    is_active = read.place.time_ms < row.ends_ms
+    available = position.available(read.books, row) if is_active else 0
+    return LimitLine(
+        "committed", position.account, position.venue, position.asset, read.decimals(position.asset), is_active,
+        position.units(read.books, row), row.used, available, row.peak, row.freed, row.reserved, row.ends_ms,
+    )  # fmt: skip
+
+
+def limit_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Limits that were lowered below what open trades use: the account cannot trade until enough of them settle."""
+    for account in accounts:
+        for kind in (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY):
+            for key, row in read.books.rows(LimitRow, limit_prefix(kind, account)):
+                if row.is_active and row.used > row.limit:
+                    asset = key[33:49]
+                    excess = f"{amount_text(row.used - row.limit, read.decimals(asset))} {asset_text(asset)}"
+                    what = f"open trades exceed the {kind.title} of {read.called(row.grantor)} by {excess}"
+                    yield TaskLine("wait", asset, account, 0, f"{what}; new ones are refused until they settle")
+
+
+def check_trades(version: core.Version, height: int, time_ms: int, fields: Fields, reader: Reader) -> ChecksAnswer:
+    """Answers a call of pre-trade checks: to the venue, or to who may read all of its accounts.
+
+    The core tells nothing of an account that has neither authorised the venue nor committed units to it.
+    """
+    venue, accounts = fields.binary("venue", 32), fields.binary("accounts", most=32 * MOST_CHECKS)
+    count, odd = divmod(len(accounts), 32)
+    if odd or not count:
+        raise NoView("bad_arguments", f"a call has 1 to {MOST_CHECKS} accounts of 32 bytes each")
+    assets, amounts = fields.binary("assets", 16 * count), fields.binary("amounts", 8 * count)
+    if not has_role(Books(version), venue, Role.VENUE):
+        raise NoView("bad_arguments", "trades are checked for a venue, and the account named as venue is not one")
+    if not reader.may_read(venue):
+        for at in range(0, len(accounts), 32):
+            reader.require("the limits of", [accounts[at : at + 32]])
+    return ChecksAnswer(height, *version.check_trades(time_ms, venue, accounts, assets, amounts))

@@ -1,0 +1,301 @@
+"""The rules of instructions up to their lock: who enters, affirms, holds back and cancels one.
+
+What an instruction is says ``rows.py``; when its parties agree, ``agreement.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.membership import require_unexpelled
+from p2pledger.ledger.market.conditions.parties import has_role, same_party
+from p2pledger.ledger.market.features.settlement import matching
+from p2pledger.ledger.market.features.settlement.agreement import (
+    close,
+    match_if_all_agree,
+    match_instruction,
+    statement_of,
+    take_legs,
+    with_participant,
+)
+from p2pledger.ledger.market.features.settlement.credit.usage import use_limits
+from p2pledger.ledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    Matched,
+    Processing,
+    Settlement,
+    affirmation_key,
+    day_refused,
+    expiry_ms,
+    legs_of,
+    principal_of,
+    put_instruction,
+    require_instruction,
+    require_open,
+    require_participant,
+    require_revocable,
+    settlement_day,
+    waiting_reason,
+    with_due,
+)
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.instructions import (
+    AddLegs,
+    Affirm,
+    AuthoriseVenue,
+    Cancel,
+    Instruct,
+    Origin,
+    SetHold,
+    terms_digest,
+)
+from p2pledger.primitives.market.parties import Role
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["RULES"]
+
+
+class InstructRule:
+    """Enters a settlement instruction, with all of its legs or the first of them.
+
+    who may     anybody; from a venue: a party with the role of venue, in securities that are admitted to it
+    signed by   by
+    needs       an unused salt; a counterparty that is not by; a settlement day to come; legs between existing accounts
+    changes     the instruction, its legs, its participants, its item in the queue; with all legs there it is accepted,
+                and matched with a waiting instruction of the counterparty, if one says the same
+    refuses     not_permitted, expelled, identifier_used, unknown_account, self_trade, unknown_calendar,
+                bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
+                venue_off, over_limit
+    """
+
+    def must_sign(self, books: Books, operation: Instruct) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: Instruct, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
+        identifier = operation.id
+        if books.row(InstructionRow, identifier) is not None:
+            raise Refused(Reason.IDENTIFIER_USED)
+        origin = operation.origin
+        if origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
+            raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
+        if operation.counterparty:
+            require_account(books, operation.counterparty)
+            require_unexpelled(books, [operation.counterparty])
+            if same_party(books, operation.by, operation.counterparty):
+                raise Refused(Reason.SELF_TRADE)
+        calendar = require_calendar(books, operation.calendar)
+        if operation.settle_day < max(operation.trade_day, calendar.day_of(place.time_ms)):
+            raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, place.time_ms, place.rules_version)
+        day, moved = calendar.moved_on(operation.settle_day)
+        day = settlement_day(calendar, day, place.time_ms, place.rules_version)
+        row = InstructionRow(
+            operation.by,
+            origin,
+            operation.counterparty,
+            operation.reference,
+            operation.trade_day,
+            operation.settle_day,
+            operation.calendar,
+            operation.tolerance,
+            operation.leg_count,
+            legs_digest=terms_digest(operation.trade_day, operation.settle_day, operation.calendar),
+            effective_day=day,
+            settle_from_ms=calendar.opening_ms(day),
+            expires_ms=expiry_ms(calendar, day),
+            calendar_version=calendar.version,
+            moved=moved,
+        )
+        row = with_participant(books, identifier, row, operation.by, affirmed=True)
+        if operation.counterparty:
+            row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
+        row = with_due(books, identifier, row, DueKind.INSTRUCTION_EXPIRY, row.expires_ms + 1)
+        take_legs(books, place, identifier, row, operation.legs)
+
+
+class AddLegsRule:
+    """Adds the next legs to an instruction whose legs are not all there.
+
+    who may     who made the instruction
+    signed by   by
+    needs       an instruction that lacks legs; the number of the next leg; the settlement day still to come
+    changes     the legs, the participants; with the last leg the instruction is entered, as under *instruct*
+    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, bad_legs, expelled,
+                for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off;
+                with the last one: bad_value_date, late, over_limit
+    """
+
+    def must_sign(self, books: Books, operation: AddLegs) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: AddLegs, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        row = require_instruction(books, operation.instruction)
+        if operation.by != row.by:
+            raise Refused(Reason.NOT_A_PARTICIPANT)
+        require_open(row)
+        if row.processing is not Processing.PENDING or operation.first != row.legs_there:
+            raise Refused(Reason.BAD_LEGS, f"the next leg is {row.legs_there}")
+        require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
+        take_legs(books, place, operation.instruction, row, operation.legs)
+
+
+class AffirmRule:
+    """Agrees, for one account, to all legs of an instruction. Twice is once.
+
+    who may     a participant: the counterparty, and everybody who gives
+    signed by   account
+    needs       an accepted instruction that is not locked; the digest over its days and all of its legs
+    changes     the participant's row; the instruction is matched if this was the agreement that it waited for
+    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable, bad_legs,
+                expelled, over_limit
+    """
+
+    def must_sign(self, books: Books, operation: Affirm) -> Iterator[bytes]:
+        yield operation.account
+
+    def execute(self, books: Books, operation: Affirm, place: BlockContext) -> None:
+        permissions.require(books, place, operation.account, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        said = require_participant(books, identifier, operation.account)
+        require_revocable(row)
+        if row.processing is not Processing.ACCEPTED or operation.legs != row.legs_digest:
+            raise Refused(Reason.BAD_LEGS)
+        if said.affirmed:
+            return
+        if row.matched is not Matched.MATCHED:
+            require_unexpelled(books, [row.by])
+        books.put(AffirmationRow, affirmation_key(identifier, operation.account), replace(said, affirmed=True))
+        row = replace(row, affirmed=row.affirmed + 1)
+        if row.matched is Matched.MATCHED:
+            use_limits(books, identifier, row)
+            put_instruction(books, identifier, row)
+        elif not row.counterparty:
+            match_if_all_agree(books, place, identifier, row)
+        elif operation.account == row.counterparty:
+            matching.strike(books, identifier, statement_of(books, identifier, row))
+            match_instruction(books, place, identifier, row)
+        else:
+            put_instruction(books, identifier, row)
+
+
+class SetHoldRule:
+    """Holds an instruction back from settling, or lets it go on. A hold of one participant is enough.
+
+    who may     a participant
+    signed by   party
+    needs       an instruction that is not locked
+    changes     the participant's hold flag
+    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable
+    """
+
+    def must_sign(self, books: Books, operation: SetHold) -> Iterator[bytes]:
+        yield operation.party
+
+    def execute(self, books: Books, operation: SetHold, place: BlockContext) -> None:
+        permissions.require(books, place, operation.party, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        said = require_participant(books, identifier, operation.party)
+        require_revocable(row)
+        if said.held == operation.on:
+            return
+        key = affirmation_key(identifier, operation.party)
+        books.put(AffirmationRow, key, replace(said, held=operation.on))
+        row = replace(row, holds=row.holds + (1 if operation.on else -1))
+        if row.reason in (IsoReason.FUTU, IsoReason.CYCL, IsoReason.PREA):
+            row = replace(row, reason=waiting_reason(require_calendar(books, row.calendar), row, place.time_ms))
+        put_instruction(books, identifier, row)
+
+
+class CancelRule:
+    """Cancels an instruction, or agrees to its cancellation.
+
+    who may     before it is matched who made it; after that both parties, or, where no counterparty is named or a venue
+                instructed it, every participant; all of them are needed. From rules version 4 on the sides of a
+                venue's failing trade do not need the venue
+    signed by   by
+    needs       an instruction that is not locked
+    changes     the participant's wish; with the last one needed the instruction is cancelled, and leaves the queue
+    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable,
+                not_a_participant
+    """
+
+    def must_sign(self, books: Books, operation: Cancel) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: Cancel, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        said = require_participant(books, identifier, operation.by)
+        require_revocable(row)
+        if row.matched is Matched.UNMATCHED:
+            if operation.by != row.by:
+                raise Refused(Reason.NOT_A_PARTICIPANT, "its maker alone cancels what is not matched")
+            close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI)
+            return
+        is_bilateral = bool(row.counterparty) and row.origin is Origin.PARTY
+        if is_bilateral and operation.by not in (row.by, row.counterparty):
+            raise Refused(Reason.NOT_A_PARTICIPANT, "both parties cancel what is matched")
+        if said.cancels:
+            return
+        books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
+        row = replace(row, cancels=row.cancels + 1, reason=IsoReason.CANI)
+        if row.cancels == (2 if is_bilateral else row.participants) or _sides_cancel(books, place, identifier, row):
+            close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI)
+        else:
+            put_instruction(books, identifier, row)
+
+
+def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Whether all sides of a venue's failing trade want to cancel it. A venue that only takes a fee is no side."""
+    if place.rules_version < 4 or row.origin is not Origin.VENUE or row.settlement is not Settlement.FAILING:
+        return False
+    legs = legs_of(books, identifier)
+    sides = {leg.giver for leg in legs} | {leg.taker for leg in legs if not same_party(books, leg.taker, row.by)}
+    said = (books.row(AffirmationRow, affirmation_key(identifier, side)) for side in sides)
+    return len(sides) > 1 and all(each is not None and each.cancels for each in said)
+
+
+class AuthoriseVenueRule:
+    """Lets a venue's instructions move what an account holds without its affirming each of them, or ends that.
+
+    who may     everybody for an account of his own
+    signed by   account
+    needs       a party with the role of venue
+    changes     the authority, for instructions that come after it
+    refuses     not_permitted, unknown_account
+    """
+
+    def must_sign(self, books: Books, operation: AuthoriseVenue) -> Iterator[bytes]:
+        yield operation.account
+
+    def execute(self, books: Books, operation: AuthoriseVenue, place: BlockContext) -> None:
+        permissions.require(books, place, operation.account, operation.code)
+        require_account(books, operation.venue)
+        if not has_role(books, operation.venue, Role.VENUE):
+            raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
+        key = affirmation_key(operation.venue, operation.account)
+        books.put(AffirmationRow, key, AffirmationRow(True) if operation.on else None)
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {
+        Instruct: InstructRule(),
+        AddLegs: AddLegsRule(),
+        Affirm: AffirmRule(),
+        SetHold: SetHoldRule(),
+        Cancel: CancelRule(),
+        AuthoriseVenue: AuthoriseVenueRule(),
+    }
+)

@@ -1,0 +1,221 @@
+"""Instructions as one reads them: one, a page of them, what settling one would give, what became of a venue's."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.orders import orders_over
+from p2pledger.ledger.market.conditions.parties import party_of
+from p2pledger.ledger.market.conditions.venues import Venue
+from p2pledger.ledger.market.features.settlement.closures import foreseen
+from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
+from p2pledger.ledger.market.features.settlement.reasons import Standing
+from p2pledger.ledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    Matched,
+    Moment,
+    Processing,
+    affirmation_key,
+    legs_of,
+    participants_of,
+)
+from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.overview.shortages import short_of_legs
+from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.views import (
+    Forecast,
+    InstructionLine,
+    InstructionList,
+    InstructionReasons,
+    InstructionStatement,
+    LegLine,
+    MomentLine,
+    ParticipantLine,
+    ReasonLine,
+    ReasonList,
+    VenueAsset,
+    VenueReport,
+)
+
+__all__ = [
+    "concerns",
+    "forecast",
+    "instruction",
+    "instruction_list",
+    "instruction_reasons",
+    "instructions",
+    "venue_report",
+]
+
+_MOST_UNSEEN: Final = 10_000
+"""Most trades of others that are looked at for a page in a closed network."""
+
+
+def _line(identifier: bytes, row: InstructionRow, code: str) -> InstructionLine:
+    return InstructionLine(
+        identifier,
+        row.by,
+        row.counterparty,
+        row.reference,
+        row.processing.name.lower(),
+        row.matched.name.lower(),
+        row.settlement.name.lower(),
+        code,
+        row.rule,
+        row.settle_day,
+        row.due_ms,
+    )
+
+
+def instruction(read: Reading, fields: Fields) -> InstructionStatement:
+    """All about one instruction, with the code that its maker reads."""
+    identifier = fields.binary("instruction", 32)
+    row = _require_instruction(read, identifier)
+    return _told(read, identifier, row, Standing(read, identifier, row))
+
+
+def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
+    """The same, and why it is where it is."""
+    identifier = fields.binary("instruction", 32)
+    row = _require_instruction(read, identifier)
+    standing = Standing(read, identifier, row)
+    is_due = row.is_open and not row.is_locked and row.matched is Matched.MATCHED
+    short = short_of_legs(read, standing.legs, committed_to(read.books, identifier, row)) if is_due else ()
+    return InstructionReasons(_told(read, identifier, row, standing), standing.sentence, standing.sides(), short)
+
+
+def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Standing) -> InstructionStatement:
+    legs = legs_of(read.books, identifier)
+    principal = identifier if row.is_principal else row.pair
+    moments: tuple[tuple[str, Moment], ...] = (
+        ("entry", row.entry), ("irrevocable", row.irrevocable), ("final", row.final),
+    )  # fmt: skip
+    orders = {
+        order: None for leg in legs for account in (leg.giver, leg.taker)
+        for order in orders_over(read.books, leg.asset, account)
+    }  # fmt: skip
+    return InstructionStatement(
+        _line(identifier, row, standing.code(row.by)),
+        row.origin.name.lower(),
+        row.calendar,
+        row.trade_day,
+        row.pair,
+        row.expires_ms,
+        row.rules_version,
+        tuple(MomentLine(name, moment.height, moment.time_ms) for name, moment in moments),
+        tuple(
+            ParticipantLine(account, read.name(party_of(read.books, account)), said.affirmed, said.held, said.cancels)
+            for account, said in participants_of(read.books, principal)
+        ),
+        tuple(orders),
+        row.leg_count,
+        row.legs_digest,
+        tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs),
+    )
+
+
+def forecast(read: Reading, fields: Fields) -> Forecast:
+    """What settling at its time gives: when the ledger tries it next, not before its day, and not in the past."""
+    identifier = fields.binary("instruction", 32)
+    row = _require_instruction(read, identifier)
+    principal = row if row.is_principal else _require_instruction(read, row.pair)
+    is_tried = principal.due_kind in (DueKind.SETTLE, DueKind.RECYCLE)
+    time_ms = max(read.place.time_ms + 1, principal.due_ms if is_tried else 0)
+    found = simulate_settlement(
+        read.version,
+        identifier,
+        read.place.spec,
+        height=read.place.height + 1,
+        time_ms=time_ms,
+        rules_version=read.place.rules_version,
+    )
+    return Forecast(identifier, row.is_locked, found.time_ms, int(found.reason), found.rule)
+
+
+def _require_instruction(read: Reading, identifier: bytes) -> InstructionRow:
+    row = read.books.row(InstructionRow, identifier)
+    if row is None:
+        raise NoView("unknown_instruction", f"there is no instruction {identifier.hex()}")
+    if not concerns(read, identifier, row):
+        raise read.scope.refusal(f"instruction {identifier.hex()[:8]}")
+    return foreseen(read.books, row)
+
+
+def concerns(read: Reading, identifier: bytes, row: InstructionRow) -> bool:
+    """Whether one may read of a trade: who takes part in it may, and who keeps what moves in it."""
+    scope, books = read.scope, read.books
+    if scope.may_read_any(filter(None, (row.by, row.counterparty))):
+        return True
+    if scope.may_read_any(account for account, _ in participants_of(books, identifier)):
+        return True
+    return any(scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in legs_of(books, identifier))
+
+
+def instructions(read: Reading, fields: Fields) -> InstructionList:
+    """Instructions by identifier behind ``after``: all, or those in which a party takes part."""
+    party, after = optional(fields, "party"), optional(fields, "after")
+    found = _listed(read, party, b"", "", after, fields.integer("limit", most=PAGE))
+    return InstructionList(tuple(each.line for each in found.lines), found.next)
+
+
+def instruction_list(read: Reading, fields: Fields) -> ReasonList:
+    """The same, each with why it is where it is; of these those that ``by`` made, and those with this reference."""
+    party, by, reference = optional(fields, "party"), optional(fields, "by"), fields.text("reference", most=35)
+    after, limit = optional(fields, "after"), fields.integer("limit", most=PAGE)
+    return _listed(read, party, by, reference, after, limit)
+
+
+def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes, limit: int) -> ReasonList:
+    """A page of instructions, with the codes that the party reads; those of their makers where none is named."""
+    accounts, makers = (read.accounts(party) if party else []), (read.accounts(by) if by else [])
+    lines: list[ReasonLine] = []
+    unseen, place = 0, b""
+    rows = read.rows_with(InstructionRow, reference, after) if reference else None
+    for key, row in rows or read.books.rows(InstructionRow, after=after or None):
+        if (reference and row.reference != reference) or (by and row.by not in makers):
+            continue
+        if party and not _takes_part(read.books, key, row, accounts):
+            continue
+        if not read.scope.reads_all:
+            # A page ends where others' trades were enough work, at a boundary that names none of them.
+            if unseen >= _MOST_UNSEEN and key[:2] != place:
+                return ReasonList(tuple(lines), place + b"\xff" * 30)
+            place = key[:2]
+            if not concerns(read, key, row):
+                unseen += 1
+                continue
+        if len(lines) == limit:
+            return ReasonList(tuple(lines), lines[-1].line.id if lines else b"")
+        row = foreseen(read.books, row)
+        standing = Standing(read, key, row)
+        lines.append(ReasonLine(_line(key, row, standing.code(party or row.by)), standing.sentence))
+    return ReasonList(tuple(lines), b"")
+
+
+def _takes_part(books: Books, identifier: bytes, row: InstructionRow, accounts: list[bytes]) -> bool:
+    if row.by in accounts or row.counterparty in accounts:
+        return True
+    keys = (affirmation_key(identifier, account) for account in accounts)
+    return any(books.row(AffirmationRow, key) is not None for key in keys)
+
+
+def venue_report(read: Reading, fields: Fields) -> VenueReport:
+    """What became of a venue's instructions. ``after`` and ``limit`` are for the lines; the counts are of all."""
+    venue, after = fields.binary("venue", 32), optional(fields, "after")
+    limit = fields.integer("limit", most=PAGE)
+    accounts = set(read.accounts_for("the trades of", venue))
+    counts = dict.fromkeys(("settled", "failing", "pending", "cancelled"), 0)
+    lines: list[InstructionLine] = []
+    for key, row in read.books.rows(InstructionRow):
+        if row.by not in accounts:
+            continue
+        ended = row.processing in (Processing.CANCELLED, Processing.REJECTED)
+        counts["cancelled" if ended else row.settlement.name.lower()] += 1
+        if key > after and len(lines) < limit:
+            lines.append(_line(key, foreseen(read.books, row), Standing(read, key, row).code(venue)))
+    assets = tuple(VenueAsset(key[:16], row.on) for key, row in read.books.rows(Venue) if key[16:] in accounts)
+    return VenueReport(venue, read.name(venue), assets, **counts, lines=tuple(lines))

@@ -1,0 +1,1 @@
+"""Validators: seats, stakes, native money, evidence, block capacity and rules upgrades."""

@@ -1,0 +1,1 @@
+"""Views and reports that span all features."""

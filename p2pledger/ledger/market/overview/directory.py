@@ -1,0 +1,49 @@
+"""Directory: who there is on the ledger, whose keys an operation needs, and who reads. Programs ask this."""
+
+from __future__ import annotations
+
+from p2pledger.ledger.market.conditions.parties import Owner
+from p2pledger.ledger.market.reading.access import PAGE, Reading, operations_of, optional
+from p2pledger.ledger.market.reading.readers import is_closed, keepers_of, wants_closed
+from p2pledger.ledger.operations import RULES
+from p2pledger.ledger.rule import Refused
+from p2pledger.ledger.tables import Party
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.views import Directory, DirectoryLine, KeeperLine, Readers, Signers
+
+__all__ = ["directory", "readers", "signers"]
+
+
+def directory(read: Reading, fields: Fields) -> Directory:
+    """Parties with their names, and the accounts that were registered for them, in the order of accounts. Whose such an
+    account is, those learn who may read everything; others see their own among their positions."""
+    after = optional(fields, "after")
+    lines: dict[bytes, DirectoryLine] = {}
+    for key, party in read.books.rows(Party, after=after or None):
+        if len(lines) == PAGE:
+            break
+        lines[key] = DirectoryLine(key, party.name, party.roles, party.lei, party.country, key)
+    last = max(lines) if len(lines) == PAGE else b"\xff" * 32
+    for key, row in read.books.rows(Owner, after=after or None) if read.scope.reads_all else ():
+        if key > last or len(lines) == 2 * PAGE:
+            break
+        lines.setdefault(key, DirectoryLine(key, "", (), "", "", row.owner))
+    ordered = [lines[key] for key in sorted(lines)][:PAGE]
+    return Directory(tuple(ordered), ordered[-1].account if len(ordered) == PAGE else b"")
+
+
+def signers(read: Reading, fields: Fields) -> Signers:
+    """Who must sign operations, as their rules say on this state. What cannot be said yet is left out."""
+    accounts: dict[bytes, None] = {}
+    for operation in operations_of(fields):
+        try:
+            accounts.update(dict.fromkeys(RULES[type(operation)].must_sign(read.books, operation)))
+        except Refused:
+            continue
+    return Signers(tuple(accounts))
+
+
+def readers(read: Reading, fields: Fields) -> Readers:
+    """Whether the network is open to all its readers, who decided what about that, and what the one who asks may do."""
+    keepers = [KeeperLine(each, read.name(each), wants_closed(read.books, each)) for each in keepers_of(read.books)]
+    return Readers(is_closed(read.books), tuple(keepers), read.scope.all_because)

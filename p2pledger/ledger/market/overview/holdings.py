@@ -1,0 +1,134 @@
+"""Who holds what: the positions of an account, an investor over all registers, the people behind an account.
+
+Two of these views look through accounts to people, and answer only those whom ``custody.py`` entitles: the reader names
+an account of his, the key of his session must belong to its policy, and the answer names the entitlement under which it
+was given. An investor over all registers is shown as far as the entitlement of the reader goes, account by account and
+asset by asset.
+"""
+
+from __future__ import annotations
+
+from p2pledger.ledger import queries
+from p2pledger.ledger.market.catalogue import encumbrancer_of
+from p2pledger.ledger.market.conditions.custody import (
+    LOOK_THROUGH,
+    Beneficiary,
+    allocated,
+    entitlement,
+    is_omnibus,
+    look_through,
+)
+from p2pledger.ledger.market.conditions.held import holds_on
+from p2pledger.ledger.market.conditions.instruments import is_mirror
+from p2pledger.ledger.market.conditions.orders import orders_over
+from p2pledger.ledger.market.conditions.parties import holder_of, party_of
+from p2pledger.ledger.market.holdings.buckets import encumbrances_of, locked_by
+from p2pledger.ledger.market.reading.access import NoView, Reading
+from p2pledger.ledger.rule import Refused
+from p2pledger.ledger.tables import NOBODY, register_of
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.views import (
+    Beneficiaries,
+    BucketLine,
+    HeldLine,
+    Investor,
+    InvestorLine,
+    PositionLine,
+    Positions,
+    ShareLine,
+)
+
+__all__ = ["investor", "look_through_account", "positions"]
+
+
+def positions(read: Reading, fields: Fields) -> Positions:
+    """Every holding of an account, or of all accounts of a party, taken apart by bucket."""
+    subject = fields.binary("subject", 32)
+    lines = []
+    accounts = read.accounts(subject)
+    for account in accounts:
+        for line in queries.holdings_of(read.version, account):
+            if not read.scope.may_read(account, line.asset):
+                continue
+            buckets = [] if not line.holding.free else [BucketLine("free", b"", "", line.holding.free)]
+            for spot, amount in (*locked_by(read.books, line.asset, account),
+                                 *encumbrances_of(read.books, line.asset, account)):  # fmt: skip
+                keeper = encumbrancer_of(read.books, spot)
+                what = "" if keeper is None else keeper.name
+                buckets.append(BucketLine(spot.bucket.name.lower(), spot.reference, what, amount))
+            held = holds_on(read.books, read.place, line.asset, account)
+            lines.append(
+                PositionLine(
+                    account,
+                    line.asset,
+                    read.decimals(line.asset),
+                    line.holding.total,
+                    tuple(buckets),
+                    orders_over(read.books, line.asset, account),
+                    tuple(
+                        HeldLine(each.order, each.spot.bucket.name.lower(), each.spot.reference, each.amount,
+                                 each.outcome.words)
+                        for each in held
+                    ),
+                )
+            )  # fmt: skip
+    if not lines:
+        read.scope.require("the positions of", accounts[:1])
+    return Positions(subject, read.name(party_of(read.books, subject)), tuple(lines))
+
+
+def investor(read: Reading, fields: Fields) -> Investor:
+    """A party over all registers: what stands in its own accounts, and its shares in the omnibus accounts of others."""
+    reader, party = fields.binary("reader", 32), fields.binary("party", 32)
+    read.require_account(party)
+    read.require_reader(reader)
+    is_himself = holder_of(read.books, reader) == party
+    seen_as: dict[str, None] = {}
+    sums: dict[bytes, tuple[int, int, int]] = {}
+
+    def add(asset: bytes, account: bytes, free: int, encumbered: int, held: int) -> None:
+        entitled = "himself" if is_himself else entitlement(read.scope.books, reader, account, asset)
+        if entitled:
+            seen_as[entitled] = None
+            before = sums.get(asset, (0, 0, 0))
+            sums[asset] = before[0] + free, before[1] + encumbered, before[2] + held
+
+    for account in read.accounts(party):
+        for line in queries.holdings_of(read.version, account):
+            # What an omnibus account of his holds for others is not his.
+            others = allocated(read.books, account, line.asset) if is_omnibus(read.books, account) else 0
+            add(line.asset, account, line.holding.free - others, line.holding.locked, 0)
+    for key, share in read.books.rows(Beneficiary):
+        if key[48:] == party != NOBODY:
+            add(key[32:48], key[:32], share.amount, 0, share.amount)
+    if not seen_as and not is_himself:
+        raise NoView("not_entitled", f"{LOOK_THROUGH}: nothing of this investor is within the reader's scope")
+    lines = tuple(
+        InvestorLine(
+            asset[:12], register_of(asset), asset, read.decimals(asset), free, encumbered, held,
+            is_mirror(read.books, asset),
+        )
+        for asset, (free, encumbered, held) in sorted(sums.items())
+    )  # fmt: skip
+    return Investor(party, read.name(party), "; ".join(seen_as) or "himself", lines)
+
+
+def look_through_account(read: Reading, fields: Fields) -> Beneficiaries:
+    """Whose units are in an account: of everybody for those entitled, of himself for a beneficiary."""
+    reader, account, asset = fields.binary("reader", 32), fields.binary("account", 32), fields.binary("asset", 16)
+    read.require_account(account)
+    read.require_reader(reader)
+    try:
+        shares = look_through(read.books, reader, account, asset, read.scope.books)
+    except Refused as refusal:
+        raise NoView("not_entitled", refusal.rule or str(refusal)) from None
+    seen_as = entitlement(read.scope.books, reader, account, asset)
+    total = read.books.holding(asset, account).total if seen_as else sum(amount for _, amount in shares)
+    return Beneficiaries(
+        account,
+        asset,
+        read.decimals(asset),
+        total,
+        seen_as or "beneficiaries see their own share",
+        tuple(ShareLine(party, read.name(party), amount) for party, amount in shares),
+    )

@@ -1,0 +1,51 @@
+"""What settled in a block beside the operations that stand in it: what objects of the ledger moved from hand to hand.
+
+An instruction settles by itself, by an operation of one party, or as due work, and no transaction lists what it moves.
+The rows that instructions, escrows, payments and crossings leave say it of any block, however old.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.ledger.market.features.links.rules import Crossing
+from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.ledger.market.reading.access import PAGE, Reading
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.views import Settled, SettledLine
+
+__all__ = ["settled"]
+
+
+def settled(read: Reading, fields: Fields) -> Settled:
+    """What changed hands in the block of a height, as far as one may read it: up to a page of lines, behind the first
+    ``skip``."""
+    height, skip = fields.integer("height"), fields.integer("skip")
+    found = (
+        [line for line in _settled_at(read, height) if read.scope.may_read_any(line[3:5], line[5])] if height else []
+    )
+    lines = [
+        SettledLine(what, identifier, name, giver, taker, asset, read.decimals(asset), amount)
+        for what, identifier, name, giver, taker, asset, amount in found[skip : skip + PAGE]
+    ]
+    return Settled(height, len(found), tuple(lines))
+
+
+def _settled_at(read: Reading, height: int) -> Iterator[tuple[str, bytes, str, bytes, bytes, bytes, int]]:
+    """(what, identifier, name, giver, taker, asset, amount) of each movement."""
+    for key, row in read.rows_with(InstructionRow, height):
+        if row.final.height == height and row.is_principal:
+            name = row.reference or key.hex()[:8]
+            for leg in legs_of(read.books, key):
+                yield "instruction", key, name, leg.giver, leg.taker, leg.asset, leg.amount
+    for key, escrow in read.rows_with(EscrowRow, height):
+        if escrow.ended_height == height and escrow.status is EscrowStatus.FULFILLED:
+            yield "escrow", key, key.hex()[:8], escrow.account, escrow.beneficiary, escrow.asset, escrow.amount
+    for key, paid in read.rows_with(Payment, height):
+        if paid.end_height == height and paid.status is PaymentStatus.SETTLED:
+            yield "payment", key, key.hex()[:8], paid.payer, paid.payee, paid.target_asset, paid.amount
+    for key, crossed in read.rows_with(Crossing, height):
+        if crossed.height == height:
+            yield "crossing", key, key.hex()[:8], crossed.account, crossed.account, crossed.target, crossed.amount

@@ -1,0 +1,1 @@
+"""The values of the chain: transactions, blocks, votes, the genesis and the messages that carry them."""

@@ -1,0 +1,65 @@
+"""Versions of the rules: which exist, and how a quorum of validators puts the next one into force.
+
+What a block does is decided by the rules version in its header (``Header.protocol_version``). Each genesis has
+a first one; those of 8b1b3a8 have version 1. Whatever changes what a block does is a new version. The old ones stay
+executable: who joins a network executes its chain from the beginning.
+
+An *activation* names a version, the epoch with whose first block it comes into force, and the approvals of validators.
+The first one travels as a file that each node reads, since version 1 has no operation for it; from version 3 on it is
+the operation ``ActivateRules``. There is no version 2: test vectors that others may hold name it as
+unknown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.hashing import RULES_TAG
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.schema.field_types import Approval
+from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
+
+__all__ = ["FIRST_RULES", "NEWEST_RULES", "RULES_VERSIONS", "ActivateRules", "may_exist", "rules_message"]
+
+RULES_VERSIONS: Final = (1, 3, 4)
+"""The rules versions that this program can execute, ascending."""
+FIRST_RULES: Final = RULES_VERSIONS[0]
+"""The rules version of every genesis that names none."""
+NEWEST_RULES: Final = RULES_VERSIONS[-1]
+_MOST_APPROVALS: Final = 1_024
+
+
+def may_exist(version: int) -> bool:
+    """Whether a block may have this rules version: a known one, or one of a newer program.
+
+    Its header has the same form in any case. So who cannot execute it still sees that a quorum has moved on, and stops
+    for that reason, instead of taking everybody else for faulty.
+    """
+    return version in RULES_VERSIONS or version > NEWEST_RULES
+
+
+def rules_message(network_id: bytes, version: int, epoch: int) -> bytes:
+    """What a validator signs who wants this rules version in force from the first block of the epoch on."""
+    return RULES_TAG + encode((network_id, version, epoch))
+
+
+@dataclass(frozen=True, slots=True)
+class ActivateRules(Operation):
+    """Puts a later rules version into force from the first block of ``epoch`` on. It carries its own approvals:
+    (validator's key, signature over ``rules_message``), ascending by key; whoever pays the fee may hand it in."""
+
+    code: ClassVar[int] = 15
+    rules_version: ClassVar[int] = 3
+    version: Annotated[int, within(1, 2**32 - 1)]
+    epoch: int
+    approvals: Annotated[tuple[Approval, ...], within(1, _MOST_APPROVALS), ASCENDING]
+
+    @classmethod
+    def approved(cls, network_id: bytes, version: int, epoch: int, keypairs: Iterable[Keypair]) -> ActivateRules:
+        """With the approvals of some of the present validators."""
+        message = rules_message(network_id, version, epoch)
+        signed = {keypair.public_key: keypair.sign(message) for keypair in keypairs}
+        return cls(version, epoch, tuple(sorted(signed.items())))

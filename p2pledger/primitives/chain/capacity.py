@@ -1,0 +1,76 @@
+"""What validators attest for elastic capacity, and what a node tells about capacity (docs/capacity.md)."""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.schema.field_types import PublicKey
+from p2pledger.primitives.schema.forms import Operation, within
+
+__all__ = ["MOST_LATENCY_MS", "AttestLatency", "AttestationLine", "Capacity", "CapacityDecision", "ParameterLine"]
+
+MOST_LATENCY_MS: Final = 86_400_000
+
+
+@dataclass(frozen=True, slots=True)
+class AttestLatency(Operation):
+    """Says how long blocks took at a validator in the period that began at the height ``period``. Signed by the node
+    key ``validator``. Nodes send it by themselves."""
+
+    code: ClassVar[int] = 25
+    rules_version: ClassVar[int] = 4
+    validator: PublicKey
+    period: int
+    latency_ms: Annotated[int, within(1, MOST_LATENCY_MS)]
+
+
+@dataclass(frozen=True, slots=True)
+class ParameterLine:
+    name: str
+    value: int
+
+
+@dataclass(frozen=True, slots=True)
+class AttestationLine:
+    """One validator in the present period. ``latency_ms`` is 0 if it has not attested."""
+
+    validator: str
+    weight: int
+    latency_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class CapacityDecision:
+    """How a period ended. ``action``: raise, lower or hold. ``latency_ms`` is 0 if too few attested."""
+
+    height: int
+    time_ms: int
+    action: str
+    why: str
+    before_bytes: int
+    after_bytes: int
+    blocks: int
+    full_blocks: int
+    latency_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Capacity:
+    """What the next block may hold, and the parameters that a vote may change. ``block_work`` 0: it is not counted.
+
+    The fields from ``period_height`` to ``attestations`` are about the present period, and empty unless capacity is
+    elastic. ``decisions`` are the last ones, newest first.
+    """
+
+    block_bytes: int
+    block_work: int
+    is_elastic: bool
+    period_height: int
+    period_ends_ms: int
+    blocks: int
+    full_blocks: int
+    mean_fullness_percent: int
+    attestations: tuple[AttestationLine, ...]
+    decisions: tuple[CapacityDecision, ...]
+    parameters: tuple[ParameterLine, ...]

@@ -1,0 +1,483 @@
+"""Messages between nodes, and between a client and a node: the payload of each frame (docs/protocol.md, section 9).
+
+Each message is a frozen value with a type number, and its fields are its form (``schema/forms.py``); ``encode`` and
+``decode_message`` are the only two ways in and out.
+Objects that are hashed or signed (blocks, votes, batches) travel as bytes, so that their receiver can hash what it got.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import IntEnum
+from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
+
+from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.hashing import PAYLOAD_HEAD_TAG, PAYLOAD_TAG, ZERO_HASH, tagged_hash
+from p2pledger.primitives.reasons import MOST_RULE_BYTES
+from p2pledger.primitives.schema.field_types import Digest
+from p2pledger.primitives.schema.forms import Formed, function_of, read_fields, reader_of, values_of, within
+
+__all__ = [
+    "MAX_ADDRESSES",
+    "MAX_MESSAGE_BYTES",
+    "MAX_PAYLOAD_BYTES",
+    "MAX_PAYLOAD_IDS",
+    "MAX_SMALL_PAYLOAD_BYTES",
+    "PIECE_BYTES",
+    "Addresses",
+    "Answer",
+    "BatchMessage",
+    "BlockMessage",
+    "Branch",
+    "CertificateMessage",
+    "Chain",
+    "Follow",
+    "HavePayloads",
+    "MeshLink",
+    "Message",
+    "MissingBatches",
+    "Payload",
+    "PayloadHead",
+    "Piece",
+    "Progress",
+    "ProgressStatus",
+    "ProposalMessage",
+    "Query",
+    "Rules",
+    "Settled",
+    "Status",
+    "Submit",
+    "Submitted",
+    "VoteMessage",
+    "WantAddresses",
+    "WantBatches",
+    "WantBlocks",
+    "WantBranch",
+    "WantCertificates",
+    "WantChain",
+    "WantPayload",
+    "decode_message",
+    "head_id",
+    "payload_id",
+]
+
+MAX_MESSAGE_BYTES: Final = 1_048_576
+MAX_SMALL_PAYLOAD_BYTES: Final = 16_384
+"""A payload up to this size is sent whole; of a larger one, pieces."""
+PIECE_BYTES: Final = 65_536
+MAX_PAYLOAD_BYTES: Final = 256 * PIECE_BYTES
+MAX_PAYLOAD_IDS: Final = 1_024
+"""In one announcement."""
+MAX_ADDRESSES: Final = 256
+"""In one answer."""
+Rules: TypeAlias = tuple[tuple[int, Annotated[str, within(1, MOST_RULE_BYTES)]], ...]
+"""(index of a transaction, name of the rule that refused it), by index; only where one was named."""
+_MAX_DIGESTS: Final = 64
+_MAX_BLOCKS: Final = 1_024
+_MAX_SUBMITTED: Final = 4_096
+_MAX_RESULTS: Final = 1_000_000
+_Topic: TypeAlias = Annotated[int, within(0, 255)]
+
+
+@dataclass(frozen=True, slots=True)
+class Message(Formed):
+    """Base of all messages. ``type`` is the first field of the encoded array, ``count`` the number of fields."""
+
+    type: ClassVar[int]
+    count: ClassVar[int]
+
+    @classmethod
+    def _made_names(cls) -> tuple[str, ...]:
+        return ("count", "values", "encode", "read") if hasattr(cls, "type") else ()
+
+    @classmethod
+    def methods(cls) -> Mapping[str, Any]:
+        if not hasattr(cls, "type"):
+            return {}
+        pack = function_of(cls, "lambda self: _encode((_type, {written}))", _encode=encode, _type=cls.type)
+        write = function_of(cls, "lambda self: ({written})")
+        return {"count": 1 + len(cls.form), "values": write, "encode": pack, "read": staticmethod(reader_of(cls))}
+
+    def values(self) -> tuple[Value, ...]:
+        """The encoded array without the type."""
+        return values_of(self.form, self)
+
+    def encode(self) -> bytes:
+        return encode((self.type, *self.values()))
+
+    @classmethod
+    def read(cls, fields: Fields) -> Self:
+        """From the fields after the type. PeerFault ``malformed`` unless they have the message's form."""
+        return cls(*read_fields(cls.form, fields))
+
+
+# --- between nodes --------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class BatchMessage(Message):
+    """A signed batch, streamed by its maker or sent on request."""
+
+    type: ClassVar[int] = 10
+    data: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class WantBatches(Message):
+    """Asks for batches by digest; answered by BatchMessage or MissingBatches for each."""
+
+    type: ClassVar[int] = 11
+    digests: Annotated[tuple[Digest, ...], within(0, _MAX_DIGESTS)]
+
+
+@dataclass(frozen=True, slots=True)
+class ProposalMessage(Message):
+    """A block with its leader's notarise vote."""
+
+    type: ClassVar[int] = 12
+    block: bytes
+    vote: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class VoteMessage(Message):
+    type: ClassVar[int] = 13
+    vote: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateMessage(Message):
+    type: ClassVar[int] = 14
+    certificate: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class WantCertificates(Message):
+    """Asks for the certificates of views ``from_view .. to_view``."""
+
+    type: ClassVar[int] = 15
+    from_view: int
+    to_view: int
+
+
+@dataclass(frozen=True, slots=True)
+class WantBlocks(Message):
+    """Asks for blocks by id; answered by BlockMessage for those that are there."""
+
+    type: ClassVar[int] = 16
+    ids: Annotated[tuple[Digest, ...], within(0, _MAX_BLOCKS)]
+
+
+@dataclass(frozen=True, slots=True)
+class BlockMessage(Message):
+    """A block: the answer to WantBlocks, and in the chain family an announcement, which nobody has asked for."""
+
+    type: ClassVar[int] = 17
+    block: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Status(Message):
+    """Where a node stands: sent when a session opens, and when a peer asks for what it should have by now.
+
+    ``head`` is the newest executed block of the chain that the node follows, which need not be final.
+    """
+
+    type: ClassVar[int] = 18
+    final_height: int
+    final_block: Digest
+    view: int
+    head_height: int = 0
+    head: Digest = ZERO_HASH
+
+
+@dataclass(frozen=True, slots=True)
+class WantChain(Message):
+    """Asks for final blocks from a height on, at most ``limit`` of them."""
+
+    type: ClassVar[int] = 19
+    from_height: int
+    limit: int
+
+
+@dataclass(frozen=True, slots=True)
+class Chain(Message):
+    """Final blocks in order of height, and a finalisation certificate of the last one, which proves them all.
+
+    In the chain family there is no certificate (the field is empty): each block is judged as if it had been announced.
+    """
+
+    type: ClassVar[int] = 20
+    blocks: Annotated[tuple[bytes, ...], within(0, _MAX_BLOCKS)]
+    certificate: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class MissingBatches(Message):
+    """The peer does not hold these batches (any more): ask somebody else."""
+
+    type: ClassVar[int] = 21
+    digests: Annotated[tuple[Digest, ...], within(0, _MAX_DIGESTS)]
+
+
+@dataclass(frozen=True, slots=True)
+class WantBranch(Message):
+    """Asks for a block and its ancestors, newest first, at most ``limit``; answered by Branch. (Chain family.)"""
+
+    type: ClassVar[int] = 22
+    block: Digest
+    limit: int
+
+
+@dataclass(frozen=True, slots=True)
+class Branch(Message):
+    """Blocks, each the parent of the one before it; none where the wanted one is not held. (Chain family.)"""
+
+    type: ClassVar[int] = 23
+    blocks: Annotated[tuple[bytes, ...], within(0, _MAX_BLOCKS)]
+
+
+# --- relaying -------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Payload(Message):
+    """A small payload, whole. ``topic`` says what it is; its id is ``payload_id(topic, data)``."""
+
+    type: ClassVar[int] = 40
+    topic: _Topic
+    data: Annotated[bytes, within(0, MAX_SMALL_PAYLOAD_BYTES)]
+
+
+@dataclass(frozen=True, slots=True)
+class PayloadHead(Message):
+    """Of a large payload what its pieces are to be: its id is the hash of this (``head_id``). The pieces follow."""
+
+    type: ClassVar[int] = 41
+    topic: _Topic
+    size_bytes: Annotated[int, within(0, MAX_PAYLOAD_BYTES)]
+    pieces: Annotated[bytes, within(0, 32 * (MAX_PAYLOAD_BYTES // PIECE_BYTES))]
+    """32 bytes a piece: the SHA-256 of each."""
+
+    def check(self) -> None:
+        is_large = self.size_bytes > MAX_SMALL_PAYLOAD_BYTES
+        if not is_large or len(self.pieces) != 32 * -(-self.size_bytes // PIECE_BYTES):
+            raise PeerFault("a payload's head does not have the pieces of its size", code="malformed")
+
+
+@dataclass(frozen=True, slots=True)
+class Piece(Message):
+    """One piece of a large payload: 64 KiB, the last one what is left."""
+
+    type: ClassVar[int] = 42
+    id: Digest
+    index: int
+    data: Annotated[bytes, within(0, PIECE_BYTES)]
+
+
+@dataclass(frozen=True, slots=True)
+class HavePayloads(Message):
+    """These the sender has: who lacks one may want it, and nobody needs to send it here."""
+
+    type: ClassVar[int] = 43
+    ids: Annotated[tuple[Digest, ...], within(0, MAX_PAYLOAD_IDS)]
+
+
+@dataclass(frozen=True, slots=True)
+class WantPayload(Message):
+    """Asks for a payload that was announced; of a large one from a piece on, 0 for the head too."""
+
+    type: ClassVar[int] = 44
+    id: Digest
+    first: Annotated[int, within(0, MAX_PAYLOAD_BYTES // PIECE_BYTES)]
+
+
+@dataclass(frozen=True, slots=True)
+class MeshLink(Message):
+    """Whether the sender wants payloads pushed to it over this session (else they are only announced)."""
+
+    type: ClassVar[int] = 45
+    wanted: bool
+
+
+# --- finding each other ---------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class WantAddresses(Message):
+    """Asks for addresses of other nodes, and says at which port the asker listens itself; 0 where it does not say."""
+
+    type: ClassVar[int] = 46
+    port: Annotated[int, within(0, 65_535)]
+
+
+@dataclass(frozen=True, slots=True)
+class Addresses(Message):
+    """Where others may listen: ``ip (4 or 16) || port (2)`` each. What they are worth, the receiver judges."""
+
+    type: ClassVar[int] = 47
+    addresses: Annotated[tuple[bytes, ...], within(0, MAX_ADDRESSES)]
+
+
+# --- between a client and a node ------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Submit(Message):
+    """Signed transactions for the ledger; answered by one Submitted, and later by Settled for those accepted."""
+
+    type: ClassVar[int] = 30
+    request: int
+    transactions: Annotated[tuple[bytes, ...], within(0, _MAX_SUBMITTED)]
+
+
+@dataclass(frozen=True, slots=True)
+class Submitted(Message):
+    """One code per transaction: 0 = kept and on its way, otherwise why not. ``retry_after_ms`` goes with *busy*."""
+
+    type: ClassVar[int] = 31
+    request: int
+    codes: Annotated[tuple[int, ...], within(0, _MAX_SUBMITTED)]
+    retry_after_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Settled(Message):
+    """Final outcomes of transactions that this client submitted: n ids (n x 32 bytes), n outcomes (n x 4 bytes).
+
+    ``rules`` names what refused some of them: (index from 0, name), by index.
+    """
+
+    type: ClassVar[int] = 32
+    height: int
+    time_ms: int
+    ids: bytes
+    codes: bytes
+    rules: Rules = ()
+
+    def check(self) -> None:
+        _check_columns(self)
+
+
+@dataclass(frozen=True, slots=True)
+class Query(Message):
+    """A question about the final state; ``kind`` names it (docs/protocol.md, section 10)."""
+
+    type: ClassVar[int] = 33
+    request: int
+    kind: Annotated[str, within(0, 32)]
+    arguments: Annotated[tuple[Value, ...], within(0, _MAX_SUBMITTED)]
+
+
+@dataclass(frozen=True, slots=True)
+class Answer(Message):
+    """The answer to a query: ``code`` "" and the values, or a stable code and one sentence."""
+
+    type: ClassVar[int] = 34
+    request: int
+    code: Annotated[str, within(0, 64)]
+    result: Annotated[tuple[Value, ...], within(0, _MAX_RESULTS)]
+
+
+class ProgressStatus(IntEnum):
+    """What is known of a transaction before it is final."""
+
+    PENDING = 1
+    """Executed on the chain that the node follows."""
+    REVERTED = 2
+    """That chain is no longer followed; the transaction waits for its next chance."""
+    CONFIRMED = 3
+    """So many blocks stand above it that the policies of all assets that it touches are met."""
+
+
+@dataclass(frozen=True, slots=True)
+class Progress(Message):
+    """What became of transactions of this client that are not final yet: ids, outcomes and rules as in ``Settled``."""
+
+    type: ClassVar[int] = 35
+    status: ProgressStatus
+    height: int
+    time_ms: int
+    ids: bytes
+    codes: bytes
+    rules: Rules = ()
+
+    def check(self) -> None:
+        _check_columns(self)
+
+
+@dataclass(frozen=True, slots=True)
+class Follow(Message):
+    """Whether this session wants Progress from now on of what it submits."""
+
+    type: ClassVar[int] = 36
+    wanted: bool
+
+
+def _check_columns(message: Settled | Progress) -> None:
+    """An outcome for each id; rules by index, each of an outcome that is there."""
+    if len(message.ids) % 32 or len(message.codes) * 8 != len(message.ids):
+        raise PeerFault(f"the columns of {type(message).__name__} differ in length", code="malformed")
+    indexes = [index for index, _ in message.rules]
+    if indexes != sorted(set(indexes)) or (indexes and indexes[-1] >= len(message.ids) // 32):
+        raise PeerFault("the rules of outcomes are not in order", code="malformed")
+
+
+_MESSAGES: Final[dict[int, type[Message]]] = {
+    kind.type: kind
+    for kind in (
+        BatchMessage,
+        WantBatches,
+        ProposalMessage,
+        VoteMessage,
+        CertificateMessage,
+        WantCertificates,
+        WantBlocks,
+        BlockMessage,
+        Status,
+        WantChain,
+        Chain,
+        MissingBatches,
+        WantBranch,
+        Branch,
+        Payload,
+        PayloadHead,
+        Piece,
+        HavePayloads,
+        WantPayload,
+        MeshLink,
+        WantAddresses,
+        Addresses,
+        Submit,
+        Submitted,
+        Settled,
+        Query,
+        Answer,
+        Progress,
+        Follow,
+    )
+}
+
+
+def payload_id(topic: int, data: bytes) -> bytes:
+    """The identifier of a small payload."""
+    return tagged_hash(PAYLOAD_TAG, bytes((topic,)) + data)
+
+
+def head_id(head: PayloadHead) -> bytes:
+    """The identifier of a large payload."""
+    return tagged_hash(PAYLOAD_HEAD_TAG, encode(head.values()))
+
+
+def decode_message(payload: bytes) -> Message:
+    """The message of a frame's payload. PeerFault ``malformed``, ``too_large`` or ``unknown_message``."""
+    values = decode(payload, limit_bytes=MAX_MESSAGE_BYTES, what="message")
+    if type(values) is not tuple or not values or type(values[0]) is not int:
+        raise PeerFault("a message is not an array that starts with its type", code="malformed")
+    kind = _MESSAGES.get(values[0])
+    if kind is None:
+        raise PeerFault(f"message type {values[0]} is unknown", code="unknown_message")
+    fields = Fields(values, what=kind.__name__, count=kind.count, version=kind.type)
+    return kind.read(fields)

@@ -1,0 +1,351 @@
+"""Transactions and their operations, one at a time: for clients that make them, for the slow path, for display.
+
+Whole batches are scanned by the core (``core.scan_batch``), which judges form by the same rules; the tests hold the
+two against each other. Formats: docs/protocol.md, section 4.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Annotated, ClassVar, Final, TypeAlias
+
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.hashing import SEATS_TAG, TRANSACTION_SIGN_TAG, TRANSACTION_TAG, tagged_hash
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market import MARKET_OPERATIONS
+from p2pledger.primitives.names import AssetKind, stake_id
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.field_types import Account, Amount, Approval, AssetName, PublicKey, Reference, Salt
+from p2pledger.primitives.schema.forms import ASCENDING, Operation, Record, beyond, operation_name, values_of, within
+
+__all__ = [
+    "OPERATIONS",
+    "Define",
+    "Issue",
+    "Lock",
+    "Open",
+    "Operation",
+    "Pay",
+    "Redeem",
+    "Release",
+    "Report",
+    "SetFinality",
+    "SetPolicy",
+    "SetValidators",
+    "SignedTransaction",
+    "Stake",
+    "Transaction",
+    "Transfer",
+    "Unstake",
+    "approval_message",
+    "decode_operation",
+    "delivery_versus_payment",
+    "read_operation",
+]
+
+_MAX_SEATS: Final = 1_024
+_MAX_STATEMENT: Final = 1_024
+
+
+@dataclass(frozen=True, slots=True)
+class Transfer(Operation):
+    """Moves free holdings. Signed by ``source``."""
+
+    code: ClassVar[int] = 1
+    source: Account
+    target: Account
+    asset: AssetName
+    amount: Amount
+
+
+@dataclass(frozen=True, slots=True)
+class Lock(Operation):
+    """Puts free holdings under a controller. Signed by ``account``."""
+
+    code: ClassVar[int] = 2
+    account: Account
+    asset: AssetName
+    amount: Amount
+    controller: Account
+
+
+@dataclass(frozen=True, slots=True)
+class Release(Operation):
+    """Gives locked holdings back to their owner. Signed by ``controller``."""
+
+    code: ClassVar[int] = 3
+    account: Account
+    asset: AssetName
+    amount: Amount
+    controller: Account
+
+
+@dataclass(frozen=True, slots=True)
+class Issue(Operation):
+    """Creates units. Signed by the asset's issuer."""
+
+    code: ClassVar[int] = 4
+    asset: AssetName
+    target: Account
+    amount: Amount
+
+
+@dataclass(frozen=True, slots=True)
+class Redeem(Operation):
+    """Destroys free units. Signed by ``source`` and by the asset's issuer."""
+
+    code: ClassVar[int] = 5
+    asset: AssetName
+    source: Account
+    amount: Amount
+
+
+@dataclass(frozen=True, slots=True)
+class Define(Operation):
+    """Makes an asset known. Signed by the depository that keeps the register, and by the issuer."""
+
+    code: ClassVar[int] = 6
+    asset: AssetName
+    kind: Annotated[int, fields.Choice("kind", AssetKind)]
+    decimals: Annotated[int, within(0, 18)]
+    issuer: Account
+    name: Annotated[str, within(1, 200), beyond(64, 4)]
+
+
+@dataclass(frozen=True, slots=True)
+class Open(Operation):
+    """Opens an account under a policy. Signed by ``opener``."""
+
+    code: ClassVar[int] = 7
+    opener: Account
+    salt: Salt
+    policy: Policy
+
+
+@dataclass(frozen=True, slots=True)
+class SetPolicy(Operation):
+    """Replaces an account's policy by its next version. Signed by ``account`` under the present one."""
+
+    code: ClassVar[int] = 8
+    account: Account
+    policy: Policy
+
+
+@dataclass(frozen=True, slots=True)
+class Pay(Operation):
+    """Moves native money. Signed by ``source``."""
+
+    code: ClassVar[int] = 9
+    source: Account
+    target: Account
+    amount: int
+
+
+@dataclass(frozen=True, slots=True)
+class Stake(Operation):
+    """Puts native money behind a producer's (pos) or delegate's (dpos) public key. Signed by ``account``."""
+
+    code: ClassVar[int] = 10
+    account: Account
+    amount: int
+    salt: Salt
+    key: PublicKey
+
+    @property
+    def id(self) -> bytes:
+        """The identifier of the stake that it makes."""
+        return stake_id(self.account, self.salt)
+
+
+@dataclass(frozen=True, slots=True)
+class Unstake(Operation):
+    """Takes a whole stake back. Signed by ``account``, whose stake it must be."""
+
+    code: ClassVar[int] = 11
+    account: Account
+    stake: Reference
+
+
+@dataclass(frozen=True, slots=True)
+class SetFinality(Operation):
+    """Says after how many blocks holders of the asset rely on one; 0: when the engine says so. Signed by its issuer."""
+
+    code: ClassVar[int] = 12
+    asset: AssetName
+    confirmations: int
+
+
+_Seat: TypeAlias = Annotated[Validator, Record("seat", Validator)]
+
+
+@dataclass(frozen=True, slots=True)
+class SetValidators(Operation):
+    """Seats the validators from ``epoch`` on (simplex). It carries its own approvals: (validator's key, signature over
+    ``approval_message``), ascending by key; whoever pays the fee may hand it in."""
+
+    code: ClassVar[int] = 13
+    epoch: int
+    seats: Annotated[tuple[_Seat, ...], within(1, _MAX_SEATS), ASCENDING]
+    approvals: Annotated[tuple[Approval, ...], within(1, _MAX_SEATS), ASCENDING]
+
+    @classmethod
+    def approved(
+        cls, network_id: bytes, epoch: int, seats: Iterable[Validator], keypairs: Iterable[Keypair]
+    ) -> SetValidators:
+        """With the approvals of some of the present validators."""
+        ordered = tuple(sorted(seats, key=lambda seat: seat.key))
+        message = approval_message(network_id, epoch, ordered)
+        signed = {keypair.public_key: keypair.sign(message) for keypair in keypairs}
+        return cls(epoch, ordered, tuple(sorted(signed.items())))
+
+
+def approval_message(network_id: bytes, epoch: int, seats: Iterable[Validator]) -> bytes:
+    """What a validator signs who agrees to the seats (ascending by key) of an epoch."""
+    return SEATS_TAG + encode((network_id, epoch, tuple(values_of(Validator.form, seat) for seat in seats)))
+
+
+@dataclass(frozen=True, slots=True)
+class Report(Operation):
+    """Two statements (``evidence.py``) by which one key contradicts itself. Whoever pays hands them in."""
+
+    code: ClassVar[int] = 14
+    first: Annotated[bytes, within(1, _MAX_STATEMENT)]
+    second: Annotated[bytes, within(1, _MAX_STATEMENT)]
+
+
+_KINDS: Final[tuple[type[Operation], ...]] = (
+    Transfer,
+    Lock,
+    Release,
+    Issue,
+    Redeem,
+    Define,
+    Open,
+    SetPolicy,
+    Pay,
+    Stake,
+    Unstake,
+    SetFinality,
+    SetValidators,
+    Report,
+    ActivateRules,
+    AttestLatency,
+    *MARKET_OPERATIONS,
+)
+OPERATIONS: Final[dict[int, type[Operation]]] = {kind.code: kind for kind in _KINDS}
+"""By code. Codes between them that no operation has are as unknown as those above."""
+
+
+def read_operation(values: Value) -> Operation:
+    """The operation of an encoded array. PeerFault where it is none."""
+    if type(values) is not tuple or not values or type(values[0]) is not int:
+        raise PeerFault("an operation is not an array that starts with its code", code="malformed")
+    if values[0] not in OPERATIONS:
+        raise PeerFault(f"operation code {values[0]} is unknown", code="unknown_operation")
+    kind = OPERATIONS[values[0]]
+    values = kind.complete(values)
+    return kind.read(Fields(values, what=operation_name(kind), count=1 + len(kind.form), version=kind.code))
+
+
+def decode_operation(data: bytes) -> Operation:
+    """The same from the bytes of the array."""
+    return read_operation(decode(data, limit_bytes=len(data), what="operation"))
+
+
+@dataclass(frozen=True, slots=True)
+class Transaction:
+    """The body: what its signers agree to. All operations succeed, or nothing changes.
+
+    ``valid_until`` is a height; ``salt`` (16 bytes) makes equal orders distinct; ``fee_payer`` must sign too.
+    """
+
+    network_id: bytes
+    valid_until: int
+    salt: bytes
+    fee_payer: bytes
+    operations: tuple[Operation, ...]
+    max_fee: int = 0
+
+    def encode(self) -> bytes:
+        operations = [operation.values() for operation in self.operations]
+        return encode(
+            [1, self.network_id, self.valid_until, self.salt, self.fee_payer, self.max_fee, operations],
+        )
+
+    @property
+    def id(self) -> bytes:
+        return tagged_hash(TRANSACTION_TAG, self.encode())
+
+    @classmethod
+    def read(cls, values: Value) -> Transaction:
+        """From the array of a body. PeerFault where it is none."""
+        body = Fields(values, what="transaction body", count=7, version=1)
+        network_id, valid_until = body.binary("network_id", 8), body.integer("valid_until")
+        salt, fee_payer = body.binary("salt", 16), body.binary("fee_payer", 32)
+        max_fee, rows = body.integer("max_fee"), body.array("operations", most=2**16)
+        if not rows:
+            raise PeerFault("a transaction without operations", code="malformed")
+        return cls(network_id, valid_until, salt, fee_payer, tuple(read_operation(row) for row in rows), max_fee)
+
+    def sign(self, keypairs: Iterable[Keypair]) -> bytes:
+        """The canonical signed transaction, ready to be submitted."""
+        body = self.encode()
+        message = TRANSACTION_SIGN_TAG + tagged_hash(TRANSACTION_TAG, body)
+        return _with_signatures(body, {one.public_key: one.sign_transaction(message, body) for one in keypairs})
+
+    @property
+    def message(self) -> bytes:
+        """What its signers sign."""
+        return TRANSACTION_SIGN_TAG + self.id
+
+    def signed(self, signatures: Mapping[bytes, bytes]) -> bytes:
+        """As ``sign`` makes it, from signatures by public key that were made elsewhere."""
+        return _with_signatures(self.encode(), signatures)
+
+
+def _with_signatures(body: bytes, signatures: Mapping[bytes, bytes]) -> bytes:
+    return b"\x92" + body + encode(sorted(signatures.items()))
+
+
+@dataclass(frozen=True, slots=True)
+class SignedTransaction:
+    """A decoded signed transaction: body, identifier and the (public key, signature) pairs. Signatures unchecked."""
+
+    transaction: Transaction
+    id: bytes
+    signatures: tuple[tuple[bytes, bytes], ...]
+
+    @property
+    def signers(self) -> tuple[bytes, ...]:
+        return tuple(key for key, _ in self.signatures)
+
+    @classmethod
+    def decode(cls, data: bytes, *, limit_bytes: int = 65_536, known_id: bytes = b"") -> SignedTransaction:
+        """PeerFault (``malformed``, ``too_large``, ``unknown_version``, ``unknown_operation``) for bad form.
+
+        ``known_id``: the identifier, where a scan of the same bytes has told it.
+        """
+        fields = Fields(decode(data, limit_bytes=limit_bytes, what="transaction"), what="transaction", count=2)
+        values, pairs = fields.array("body", most=7), fields.array("signatures", most=2**16)
+        transaction = Transaction.read(values)
+        signatures = []
+        for pair in pairs:
+            entry = Fields(pair, what="signature", count=2)
+            signatures.append((entry.binary("public_key", 32), entry.binary("signature", 64)))
+        keys = [key for key, _ in signatures]
+        if not keys or keys != sorted(set(keys)):
+            raise PeerFault("signatures must be there, ascending and unique by key", code="malformed")
+        return cls(transaction, known_id or transaction.id, tuple(signatures))
+
+
+def delivery_versus_payment(
+    *, seller: bytes, buyer: bytes, security: bytes, quantity: int, money: bytes, price: int
+) -> Sequence[Operation]:
+    """The two legs of a trade: securities to the buyer, money to the seller, in one transaction or not at all."""
+    return (Transfer(seller, buyer, security, quantity), Transfer(buyer, seller, money, price))

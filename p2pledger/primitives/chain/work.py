@@ -1,0 +1,55 @@
+"""Work: what a transaction may cost to execute, known from its bytes alone (docs/capacity.md).
+
+One unit is a microsecond of the machine on which benchmarks/bench_work.py measured the rules in Python. The core is
+far faster, but any transaction may be left to Python: one that a guard refuses, for example.
+
+The numbers are part of the rules. Changing one takes a new rules version.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Mapping
+from types import MappingProxyType
+from typing import Final
+
+from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.schema.forms import operation_name
+
+__all__ = ["COSTS", "DEFAULT_WORK", "DUE_WORK", "LEAST_BLOCK_WORK", "LEGS_INCLUDED", "TRANSACTION_WORK", "WORK"]
+
+DUE_WORK: Final = 400
+"""The work of one unit of ``due_per_block``."""
+LEAST_BLOCK_WORK: Final = 250_000
+"""The least that a vote may allow a block: every kind of operation fits."""
+LEGS_INCLUDED: Final = 16
+"""Legs of the instruction that it names which an operation's own cost covers. The core takes none with more."""
+TRANSACTION_WORK: Final = 100
+"""A transaction without its operations."""
+DEFAULT_WORK: Final = (5_000, 3)
+"""Of an operation that ``WORK`` does not name."""
+
+_CLASSES: Final = {
+    (400, 0): "pay stake unstake set_finality attest_latency",
+    (700, 0): "transfer",
+    (800, 0): """lock release issue redeem define accredit appeal attest allow_partial authorise_venue end_limit
+        issue_claim revoke_claim publish_value reconcile set_hold set_limit set_venue trust_issuer""",
+    (1_500, 0): """allocate commit_units cross fulfil_escrow open open_escrow pay_across place_offer register_party
+        release_units reserve_units return_escrow set_policy take_offer withdraw_offer""",
+    (1_500, 3): "instruct add_legs",
+    (3_000, 0): "affirm cancel",
+    # These go through rows or events that their bytes do not show, so they are charged far more than was measured.
+    (15_000, 3): """register_account agree_contract service_bond release_payment set_payment_policy open_repo
+        novate_repo reprice_repo substitute_repo""",
+    (5_000, 15): "allocate_block",
+    (50_000, 3): "set_permission drop_permission move_repo_margin propose decree",
+    (240_000, 0): "order close_out_repos",
+}
+WORK: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
+    {name: cost for cost, names in _CLASSES.items() for name in names.split()}
+)
+"""Name of an operation -> its cost, and that of each of its bytes: lists and terms have no fixed length."""
+
+_BY_CODE: Final = {code: WORK.get(operation_name(kind), DEFAULT_WORK) for code, kind in OPERATIONS.items()}
+COSTS: Final = b"".join(struct.pack(">II", *_BY_CODE.get(code, (TRANSACTION_WORK, 0))) for code in range(256))
+"""The same as ``core.Columns.work`` takes it."""

@@ -1,0 +1,296 @@
+"""What a proposal can change (docs/governance.md). A change is the canonical array `[code, field, ...]`.
+
+None of them names a holding or a block: that is why no vote undoes what is final.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from enum import IntEnum
+from typing import Annotated, ClassVar, Final, TypeAlias
+
+from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.market.governance import MOST_CHANGE_BYTES
+from p2pledger.primitives.market.parties import Effect, RoleNumber
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.field_types import Account, OperationCode, PublicKey, RegisterCode, TimeMs
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, form_of, reader_of, values_of, within, zero_is
+
+__all__ = [
+    "CHANGES",
+    "CONSTITUTION",
+    "ActivateRules",
+    "AdmitMember",
+    "AdmitReader",
+    "CancelProposal",
+    "Change",
+    "Default",
+    "DesignateOperator",
+    "DropPermission",
+    "DropReader",
+    "ExpelMember",
+    "Method",
+    "Question",
+    "ReinstateMember",
+    "RemoveOperator",
+    "SeatValidator",
+    "SetArticle",
+    "SetBylaw",
+    "SetParameter",
+    "SetPermission",
+    "SetRoles",
+    "SetVotingRule",
+    "UnseatValidator",
+    "change_name",
+    "decode_change",
+]
+
+_DAY_S: Final = 86_400
+
+
+class Question(IntEnum):
+    """The kinds of question. Each has a voting rule of its own."""
+
+    MEMBERS = 0
+    VALIDATORS = 1
+    PARAMETERS = 2
+    PERMISSIONS = 3
+    RULES = 4
+    GOVERNANCE = 5
+
+
+CONSTITUTION: Final = frozenset({Question.VALIDATORS, Question.RULES, Question.GOVERNANCE})
+"""Whoever decides one of these can take over or stop the network. They need a majority, and no operator has them."""
+
+
+class Method(IntEnum):
+    """How votes are counted."""
+
+    THRESHOLD = 0
+    SEAT = 1
+    STAKE = 2
+    RANKED = 3
+
+
+class Default(IntEnum):
+    """The outcome when the deadline passes in silence."""
+
+    REJECT = 0
+    ACCEPT = 1
+
+
+_Name: TypeAlias = Annotated[str, within(1, 64)]
+_Role: TypeAlias = Annotated[RoleNumber, fields.Choice("role", RoleNumber)]
+_Roles: TypeAlias = Annotated[tuple[_Role, ...], within(1, 10), ASCENDING]
+_Percent: TypeAlias = Annotated[int, within(0, 99)]
+
+
+class Change:
+    """Base of the changes. ``asks`` are the questions that every change of the kind touches."""
+
+    __slots__ = ()
+    code: ClassVar[int]
+    asks: ClassVar[tuple[Question, ...]]
+
+    def encode(self) -> bytes:
+        return encode((self.code, *values_of(form_of(type(self)), self)))
+
+
+@dataclass(frozen=True, slots=True)
+class SetParameter(Change):
+    code = 1
+    asks = (Question.PARAMETERS,)
+    name: _Name
+    value: int
+
+
+@dataclass(frozen=True, slots=True)
+class AdmitMember(Change):
+    code = 2
+    asks = (Question.MEMBERS,)
+    name: _Name
+    key: PublicKey
+    roles: _Roles
+
+
+@dataclass(frozen=True, slots=True)
+class SetRoles(Change):
+    code = 3
+    asks = (Question.MEMBERS,)
+    member: Account
+    roles: _Roles
+
+
+@dataclass(frozen=True, slots=True)
+class ExpelMember(Change):
+    code = 4
+    asks = (Question.MEMBERS, Question.VALIDATORS)
+    member: Account
+
+
+@dataclass(frozen=True, slots=True)
+class ReinstateMember(Change):
+    code = 5
+    asks = (Question.MEMBERS, Question.VALIDATORS)
+    member: Account
+
+
+@dataclass(frozen=True, slots=True)
+class AdmitReader(Change):
+    code = 6
+    asks = (Question.MEMBERS,)
+    name: _Name
+    key: PublicKey
+
+
+@dataclass(frozen=True, slots=True)
+class DropReader(Change):
+    code = 7
+    asks = (Question.MEMBERS,)
+    name: _Name
+
+
+@dataclass(frozen=True, slots=True)
+class SeatValidator(Change):
+    code = 8
+    asks = (Question.VALIDATORS,)
+    name: _Name
+    key: PublicKey
+    weight: Annotated[int, within(1, 2**32 - 1)] = 1
+
+
+@dataclass(frozen=True, slots=True)
+class UnseatValidator(Change):
+    code = 9
+    asks = (Question.VALIDATORS,)
+    name: _Name
+
+
+@dataclass(frozen=True, slots=True)
+class SetPermission(Change):
+    """The fields of the operation of this name, without its signer."""
+
+    code = 10
+    asks = (Question.PERMISSIONS,)
+    name: Annotated[str, within(1, 32)]
+    effect: Effect
+    role: RoleNumber
+    party: Annotated[Account, OPTIONAL]
+    operations: Annotated[tuple[OperationCode, ...], within(1, 64), ASCENDING]
+    instrument_class: Annotated[str, within(0, 6)] = ""
+    register: Annotated[RegisterCode, OPTIONAL] = b""
+    most_amount: int = 0
+    from_ms: TimeMs = 0
+    until_ms: Annotated[TimeMs, zero_is("never")] = 0
+
+
+@dataclass(frozen=True, slots=True)
+class DropPermission(Change):
+    code = 11
+    asks = (Question.PERMISSIONS,)
+    name: Annotated[str, within(1, 32)]
+
+
+@dataclass(frozen=True, slots=True)
+class SetArticle(Change):
+    code = 12
+    asks = (Question.PERMISSIONS,)
+    name: _Name
+    roles: _Roles
+
+
+@dataclass(frozen=True, slots=True)
+class SetBylaw(Change):
+    code = 13
+    asks = (Question.GOVERNANCE,)
+    name: _Name
+    text: Annotated[str, within(0, 4_000)] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ActivateRules(Change):
+    """From ``epoch`` on, or from the first epoch that is still open if that is later."""
+
+    code = 14
+    asks = (Question.RULES,)
+    version: Annotated[int, within(1, 2**32 - 1)]
+    epoch: Annotated[int, within(0, 2**32 - 1)] = 0
+
+
+@dataclass(frozen=True, slots=True)
+class SetVotingRule(Change):
+    """A voting rule. More than ``threshold`` per cent must be in favour, and more than ``quorum`` per cent vote."""
+
+    code = 15
+    asks = (Question.GOVERNANCE,)
+    question: Question
+    method: Method
+    threshold: _Percent = 66
+    quorum: _Percent = 50
+    deadline_s: Annotated[int, within(60, 90 * _DAY_S)] = 7 * _DAY_S
+    time_lock_s: Annotated[int, within(0, 90 * _DAY_S)] = 0
+    default: Default = Default.REJECT
+
+
+@dataclass(frozen=True, slots=True)
+class DesignateOperator(Change):
+    code = 16
+    asks = (Question.GOVERNANCE,)
+    member: Account
+    powers: Annotated[tuple[Question, ...], within(1, 6), ASCENDING]
+    until_ms: TimeMs
+
+
+@dataclass(frozen=True, slots=True)
+class RemoveOperator(Change):
+    code = 17
+    asks = (Question.GOVERNANCE,)
+
+
+@dataclass(frozen=True, slots=True)
+class CancelProposal(Change):
+    code = 18
+    asks = (Question.GOVERNANCE,)
+    number: int
+
+
+_KINDS: Final[tuple[type[Change], ...]] = (
+    SetParameter,
+    AdmitMember,
+    SetRoles,
+    ExpelMember,
+    ReinstateMember,
+    AdmitReader,
+    DropReader,
+    SeatValidator,
+    UnseatValidator,
+    SetPermission,
+    DropPermission,
+    SetArticle,
+    SetBylaw,
+    ActivateRules,
+    SetVotingRule,
+    DesignateOperator,
+    RemoveOperator,
+    CancelProposal,
+)
+CHANGES: Final[Mapping[int, type[Change]]] = {kind.code: kind for kind in _KINDS}
+"""By code."""
+
+
+def change_name(kind: type[Change]) -> str:
+    """The name of a change in files, such as ``set_parameter``."""
+    return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", kind.__name__).lower()
+
+
+def decode_change(data: bytes) -> Change:
+    """PeerFault where the bytes are no change."""
+    values = decode(data, limit_bytes=MOST_CHANGE_BYTES, what="change")
+    if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in CHANGES:
+        raise PeerFault("a change is not an array that starts with a known code", code="malformed")
+    kind = CHANGES[values[0]]
+    change: Change = reader_of(kind)(Fields(values[1:], what=change_name(kind), count=len(form_of(kind))))
+    return change

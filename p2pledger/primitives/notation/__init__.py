@@ -1,0 +1,1 @@
+"""Operations as text, for the command line, scenario files and the reference."""

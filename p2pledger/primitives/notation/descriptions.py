@@ -1,0 +1,144 @@
+"""What a field takes, in words: for help, refusals and the reference of the operations."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from difflib import get_close_matches
+from typing import Any, Final, TypeAlias
+
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.schema.forms import (
+    Account,
+    Amount,
+    AssetName,
+    Blob,
+    Choice,
+    Day,
+    Digest,
+    Field,
+    Form,
+    Instrument,
+    ListOf,
+    Number,
+    OperationCode,
+    PublicKey,
+    Rate,
+    Record,
+    Reference,
+    RegisterCode,
+    Row,
+    Salt,
+    Signature,
+    SigningPolicy,
+    Switch,
+    Text,
+    TimeMs,
+    TimeOfDay,
+    UtcOffset,
+    Weekday,
+)
+from p2pledger.primitives.text.dates import WEEKDAYS
+
+__all__ = ["Plain", "defaults_of", "expected", "is_of_times", "meant", "wrong"]
+
+Plain: TypeAlias = Any
+"""str, int, bool, bytes, a sequence of such, or a mapping from names of fields to such."""
+
+_EXAMPLES: Final[Mapping[type[Field], str]] = {
+    Day: "2026-12-24",
+    TimeOfDay: "12:30",
+    TimeMs: "2026-03-29T01:00:00Z",
+    UtcOffset: "+02:00",
+}
+
+
+def is_of_times(field: Field) -> bool:
+    """Whether a record consists of days and times, which have no blanks and no commas."""
+    return isinstance(field, Record | Row) and all(type(part) in _EXAMPLES for part in field.form)
+
+
+def _needed(field: Record | Row) -> Form:
+    """The fields without those that have defaults."""
+    defaults = defaults_of(field.kind) if isinstance(field, Record) else {}
+    return tuple([part for part in field.form if part.name not in defaults])
+
+
+def defaults_of(kind: type[Any]) -> dict[str, Any]:
+    """The attributes of a dataclass that may be left out, with their values."""
+    return {field.name: field.default for field in dataclasses.fields(kind) if field.default is not dataclasses.MISSING}
+
+
+def expected(field: Field) -> str:
+    """What a field takes, for whoever wrote something else."""
+    if getattr(field, "optional", False):
+        return f"{expected(replace(field, optional=False))}, or nothing"  # type: ignore[call-arg]
+    if isinstance(field, Amount | TimeMs | Day) and field.zero:
+        return f"{expected(replace(field, zero=''))}, or {field.zero}"
+    match field:
+        case Account():
+            return "an account: a name, or 64 hexadecimal digits"
+        case AssetName():
+            return "an asset such as DE0005140008@CSDC or CNY@ICBC"
+        case RegisterCode():
+            return "the code of a register, such as CSDC"
+        case Instrument():
+            return "an instrument such as DE0005140008"
+        case Salt():
+            return f"{2 * field.width} hexadecimal digits; drawn where none is given"
+        case Reference() | Digest() | PublicKey() | Signature():
+            return f"{2 * field.width} hexadecimal digits"
+        case Blob():
+            return f"{field.least} to {field.most:,} bytes in hexadecimal digits"
+        case OperationCode():
+            return "the name of an operation, such as transfer"
+        case Weekday():
+            return f"a weekday ({', '.join(WEEKDAYS)})"
+        case TimeOfDay():
+            return "a time of day such as 09:00" + (", up to 24:00" if field.most == 1_440 else "")
+        case UtcOffset():
+            return "an offset from UTC such as +08:00"
+        case Rate():
+            return "a rate such as 3.125% or -0.2%"
+        case Number():
+            return f"an integer from {field.least} to {field.most}"
+        case Amount():
+            words = "a number of smallest units such as 105025" if field.counted and not field.of else ""
+            return words or f"an amount such as {'5.00' if field.counted else '100 or 1050.25'}"
+        case TimeMs():
+            return "a time such as 2026-03-02T10:00:00+08:00"
+        case Day():
+            return "a day such as 2026-03-02"
+        case Choice():
+            return f"one of {', '.join(member.name.lower() for member in field.members)}"
+        case Switch():
+            return "on or off"
+        case Text():
+            return f"a text of {field.least} to {field.most} bytes"
+        case SigningPolicy():
+            return "a policy such as '2 of KEY, KEY, KEY'"
+        case Record() | Row() if is_of_times(field):
+            return f"such as '{' '.join(_EXAMPLES[type(part)] for part in _needed(field))}'"
+        case Record() | Row():
+            return f"a record of {', '.join(part.name for part in field.form)}"
+        case ListOf():
+            apart = "semicolons" if isinstance(field.item, Record | Row) and not is_of_times(field.item) else "commas"
+            return f"a list of {field.least} to {field.most:,}, parted by {apart}, each {expected(field.item)}"
+        case _:
+            raise NotImplementedError(field)
+
+
+def meant(name: str, known: Sequence[str] | Mapping[str, Any]) -> str:
+    """The known name that is nearest, as a question; empty where none is near."""
+    folded = {one.casefold(): one for one in known}
+    near = get_close_matches(name.casefold(), folded, 1)
+    return f"Did you mean {folded[near[0]]}?" if near else ""
+
+
+def wrong(field: Field, plain: Plain) -> InvalidInput:
+    """The refusal of what is not what a field takes."""
+    shown = plain.hex() if isinstance(plain, bytes) else str(plain)
+    return InvalidInput(
+        f"{shown[:80]!r} is not what field {field.name} takes", hint=f"It is {expected(field)}", code="bad_field"
+    )

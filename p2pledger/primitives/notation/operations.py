@@ -1,0 +1,312 @@
+"""Operations as people write and read them: each field as a text, by its form.
+
+The command line, scenario files and views all speak through here, so that a value is written the same way everywhere:
+
+    account        a name that is known, or 64 hexadecimal digits
+    asset          CNY@ICBC                 register    CSDC            instrument   DE0005140008
+    amount         1,050.25 of the asset beside it, or 105025 units of the smallest size; these where there is none
+    number         18                       switch      on, off         choice       lower-case name
+    day            2026-03-02               time        2026-03-02T10:00:00+08:00
+    time of day    09:00                    weekday     sat             offset from UTC           +08:00
+    identifiers, hashes, keys, signatures, bytes                        hexadecimal digits
+    policy         2 of KEY, KEY:3 version 4 (weights and versions of 1 may be left out)
+    operation      its name, such as set_hold
+
+A list is a list, or a text whose items are parted by commas (records: by semicolons). A record is a table of its
+fields, a list of them in order, or a text: `giver=alice,taker=bob,...` or `alice,bob,...`. Records of days and times
+alone are written as such, with blanks inside them and commas between them: `2026-12-24 12:30, 2026-12-31 12:30`; what
+has a default may be missing at their end. Lists and tables may be JSON. Where a list has to ascend, it is put in order.
+What comes from a program may be an integer (of smallest units, milliseconds, days since 1970-01-01), bytes, or true and
+false. Where people may have meant another thing by such a number, ``Names.say`` hears what it was taken for.
+
+A field that is left out is absent where it may be, else the default of its attribute; one salt serves all fields that
+ask for one. Everything wrong is an InvalidInput that names the field.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.names import isin_is_valid
+from p2pledger.primitives.notation.descriptions import Plain, defaults_of, expected, is_of_times, meant, wrong
+from p2pledger.primitives.notation.values import NAMES, Names, field_text, field_value, operation_kind, written
+from p2pledger.primitives.schema.forms import (
+    Amount,
+    AssetName,
+    Blob,
+    Day,
+    Field,
+    Form,
+    Instrument,
+    ListOf,
+    Operation,
+    Record,
+    RegisterCode,
+    Row,
+    Salt,
+    Text,
+    operation_name,
+)
+
+__all__ = [
+    "NAMES",
+    "Names",
+    "Plain",
+    "assets_named",
+    "expected",
+    "form_plain",
+    "may_be_left_out",
+    "operation_kind",
+    "operation_of",
+    "operation_plain",
+    "text_of",
+    "value_of",
+]
+
+# From texts -------------------------------------------------------------------------------------------------------
+
+
+def operation_of(name: str, fields: Mapping[str, Plain], names: Names, salt: bytes = b"") -> Operation:
+    """The operation of this name with these fields. ``salt``: 16 bytes for what asks for a salt and gets none."""
+    kind = operation_kind(name)
+    try:
+        operation: Operation = _built(kind, kind.form, fields, names, salt, b"")
+    except InvalidInput as error:
+        error.where = operation_name(kind) if not error.where else f"{operation_name(kind)}, {error.where}"
+        raise
+    # What no single field shows, such as a policy that nobody can satisfy: the judgement of whoever will read it.
+    try:
+        values = kind.complete(operation.values())
+        kind.read(Fields(values, what=operation_name(kind), count=len(values), version=kind.code))
+    except PeerFault as fault:
+        raise InvalidInput(f"{operation_name(kind)} is not possible", why=str(fault), code="bad_field") from None
+    return operation
+
+
+def may_be_left_out(kind: type[Operation], field: Field) -> bool:
+    """Whether ``operation_of`` does without this field of an operation."""
+    may_be_empty = isinstance(field, Text | ListOf | Blob) and field.least == 0
+    return (
+        field.name in defaults_of(kind) or isinstance(field, Salt) or getattr(field, "optional", False) or may_be_empty
+    )
+
+
+def assets_named(name: str, fields: Mapping[str, Plain]) -> set[bytes]:
+    """The assets in whose decimals amounts may be written: what to look up before ``operation_of``."""
+    found: set[bytes] = set()
+
+    def gather(field: Field, plain: Plain) -> None:
+        if isinstance(field, AssetName):
+            if plain not in ("", b""):
+                found.add(_value(field, plain, Names(), b"", b""))
+        elif isinstance(field, ListOf):
+            for item in _items(field, plain):
+                gather(field.item, item)
+        elif isinstance(field, Record | Row) and not is_of_times(field):
+            table = _table(field.name, field.form, plain)
+            for part in field.form:
+                if part.name in table:
+                    gather(part, table[part.name])
+
+    for field in operation_kind(name).form:
+        if field.name in fields:
+            gather(field, fields[field.name])
+    return found
+
+
+def value_of(field: Field, plain: Plain, names: Names, *, asset: bytes = b"") -> Any:
+    """The value of one field. ``asset``: in whose decimals an amount is written; without it, in smallest units."""
+    return _value(field, plain, names, b"", asset)
+
+
+def _built(kind: type[Any], form: Form, given: Mapping[str, Plain], names: Names, salt: bytes, around: bytes) -> Any:
+    """A dataclass from its fields. ``around`` is the asset of the record around it."""
+    values = _values(form, given, names, salt, around, defaults_of(kind))
+    return kind(**values)
+
+
+def _values(
+    form: Form, given: Mapping[str, Plain], names: Names, salt: bytes, around: bytes, defaults: Mapping[str, Any]
+) -> dict[str, Any]:
+    """The values of a form by name. Assets come first and amounts last, since these are written in their decimals."""
+    for name in given:
+        if name not in {field.name for field in form}:
+            raise InvalidInput(
+                f"there is no field {name!r}",
+                hint=meant(name, [field.name for field in form]) or f"It has {', '.join(f.name for f in form)}",
+                code="unknown_field",
+            )
+    values: dict[str, Any] = {}
+    for field in form:
+        if field.name not in given:
+            if isinstance(field, Salt) and salt:
+                values[field.name] = salt
+            else:
+                values[field.name] = defaults[field.name] if field.name in defaults else _absent(field)
+    for field in sorted(form, key=lambda field: isinstance(field, Amount) - isinstance(field, AssetName)):
+        if field.name in given:
+            asset = _asset_beside(form, field, values) or around
+            values[field.name] = _value(field, given[field.name], names, salt, asset)
+    return values
+
+
+def _asset_beside(form: Form, field: Field, values: Mapping[str, Any]) -> bytes:
+    """The asset in which an amount counts: the one it names, else the last before it, else the first after it."""
+    at = form.index(field)
+    if isinstance(field, Amount) and field.of:
+        match next(part for part in form if part.name == field.of):
+            case ListOf():
+                paid = {leg.asset for leg in values[field.of] if not isin_is_valid(leg.asset[:12].decode("latin-1"))}
+                return min(paid, default=b"")
+            case Instrument():
+                register = next(part.name for part in form if isinstance(part, RegisterCode))
+                return bytes(values[field.of] + values[register])
+            case _:
+                return bytes(values[field.of])
+    before = [part.name for part in form[:at] if isinstance(part, AssetName) and values.get(part.name)]
+    after = [part.name for part in form[at:] if isinstance(part, AssetName) and values.get(part.name)]
+    return bytes(values[before[-1] if before else after[0]]) if before or after else b""
+
+
+def _absent(field: Field) -> Any:
+    if getattr(field, "optional", False):
+        return b""
+    if isinstance(field, Text | ListOf | Blob) and field.least == 0:
+        return "" if isinstance(field, Text) else b"" if isinstance(field, Blob) else ()
+    raise InvalidInput(f"field {field.name} is missing", hint=f"It is {expected(field)}", code="missing_field")
+
+
+def _value(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) -> Any:
+    """The value of a field; every kind of it once."""
+    match field:
+        case Record() | Row():
+            defaults = defaults_of(field.kind) if isinstance(field, Record) else {}
+            if is_of_times(field):
+                plain = _times(field, plain)
+            values = _values(field.form, _table(field.name, field.form, plain), names, salt, asset, defaults)
+            return (
+                field.kind(**values) if isinstance(field, Record) else tuple(values[part.name] for part in field.form)
+            )
+        case ListOf():
+            return _list(field, plain, names, salt, asset)
+        case _:
+            return field_value(field, plain, names, asset)
+
+
+def _json(name: str, text: str) -> Plain:
+    try:
+        return json.loads(text)
+    except ValueError as error:
+        raise InvalidInput(f"field {name} is not JSON", why=str(error), code="bad_field") from None
+
+
+def _items(field: ListOf, plain: Plain) -> Sequence[Plain]:
+    if isinstance(plain, str):
+        if plain.lstrip().startswith("["):
+            plain = _json(field.name, plain)
+        else:
+            apart = ";" if isinstance(field.item, Record | Row) else ","
+            if is_of_times(field.item) and all(" " in part.strip() for part in plain.split(",")):
+                apart = "," if ";" not in plain else ";"
+            plain = [part.strip() for part in plain.split(apart)] if plain.strip() else []
+    if not isinstance(plain, Sequence) or isinstance(plain, bytes | str):
+        raise wrong(field, plain)
+    return plain
+
+
+def _table(name: str, form: Form, plain: Plain) -> Mapping[str, Plain]:
+    """The parts of a record by name."""
+    if isinstance(plain, str):
+        if plain.lstrip().startswith(("{", "[")):
+            plain = _json(name, plain)
+        else:
+            plain = [part.strip() for part in plain.split(",")]
+            if all("=" in part for part in plain):
+                plain = dict(part.split("=", 1) for part in plain)
+    if isinstance(plain, Mapping):
+        return plain
+    if not isinstance(plain, Sequence) or isinstance(plain, bytes) or len(plain) != len(form):
+        listed = isinstance(plain, Sequence) and not isinstance(plain, bytes | str)
+        shown = ",".join(str(part) for part in plain) if listed else str(plain)
+        why = (
+            "a comma parts its fields, so amounts are written without any" if listed and len(plain) > len(form) else ""
+        )
+        hint = f"It has {', '.join(part.name for part in form)}"
+        raise InvalidInput(f"{shown[:80]!r} is no {name}", why=why, hint=hint, code="bad_field")
+    return {part.name: value for part, value in zip(form, plain, strict=True)}
+
+
+def _times(field: Record | Row, plain: Plain) -> Plain:
+    """The parts of a record of days and times by name, where it is a text with blanks, or a moment of a file."""
+    plain = plain.isoformat(" ") if hasattr(plain, "hour") else written(plain)
+    if not isinstance(plain, str) or "," in plain or "=" in plain or plain.lstrip().startswith("{"):
+        return plain
+    parts = plain.replace("T", " ").split() if type(field.form[0]) is Day else plain.split()
+    if len(parts) > len(field.form):
+        raise wrong(field, plain)
+    return {part.name: text for part, text in zip(field.form, parts, strict=False)}
+
+
+def _list(field: ListOf, plain: Plain, names: Names, salt: bytes, asset: bytes) -> tuple[Any, ...]:
+    items = []
+    for number, item in enumerate(_items(field, plain), start=1):
+        try:
+            items.append(_value(field.item, item, names, salt, asset))
+        except InvalidInput as error:
+            error.where = f"{field.name} {number}" + (f", {error.where}" if error.where else "")
+            raise
+    if not field.least <= len(items) <= field.most:
+        raise InvalidInput(
+            f"field {field.name} has {len(items):,} items, not {field.least} to {field.most:,}", code="bad_field"
+        )
+    if field.ascending:
+        items.sort(key=lambda item: _order(field.item.encode(item)))
+        keys = [_order(field.item.encode(item)) for item in items]
+        if len(set(keys)) != len(keys):
+            raise InvalidInput(f"field {field.name} names something twice", code="bad_field")
+    return tuple(items)
+
+
+def _order(value: Any) -> Any:
+    while isinstance(value, tuple):
+        value = value[0]
+    return value
+
+
+# To texts ---------------------------------------------------------------------------------------------------------
+
+
+def operation_plain(operation: Operation, names: Names) -> dict[str, Plain]:
+    """The fields of an operation as texts, lists and tables: what ``operation_of`` reads back."""
+    return form_plain(operation.form, {field.name: getattr(operation, field.name) for field in operation.form}, names)
+
+
+def form_plain(form: Form, values: Mapping[str, Any], names: Names, around: bytes = b"") -> dict[str, Plain]:
+    """The same for any form. ``around``: the asset of amounts that have none beside them."""
+    return {
+        field.name: text_of(field, values[field.name], names, asset=_asset_beside(form, field, values) or around)
+        for field in form
+    }
+
+
+def text_of(field: Field, value: Any, names: Names, *, asset: bytes = b"") -> Plain:
+    """A value as people read it: a text; of a list a list, of a record a table."""
+    match field:
+        case ListOf():
+            return [text_of(field.item, item, names, asset=asset) for item in value]
+        case Record() if is_of_times(field):
+            defaults = defaults_of(field.kind)
+            told = [part for part in field.form if getattr(value, part.name) != defaults.get(part.name)]
+            return " ".join([str(text_of(part, getattr(value, part.name), names)) for part in told])
+        case Record():
+            parts = {part.name: getattr(value, part.name) for part in field.form}
+            return form_plain(field.form, parts, names, asset)
+        case Row():
+            parts = {part.name: item for part, item in zip(field.form, value, strict=True)}
+            return form_plain(field.form, parts, names, asset)
+        case _:
+            return field_text(field, value, names, asset)

@@ -1,0 +1,322 @@
+"""One value of a field as people write it and read it. Lists, records and operations: ``operations.py``."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.names import as_known, asset_id, asset_text, register_code
+from p2pledger.primitives.notation.descriptions import Plain, expected, meant, wrong
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import (
+    Account,
+    Amount,
+    AssetName,
+    Blob,
+    Choice,
+    Day,
+    Digest,
+    Field,
+    Instrument,
+    Lei,
+    Number,
+    Operation,
+    OperationCode,
+    PublicKey,
+    Rate,
+    Reference,
+    RegisterCode,
+    Salt,
+    Signature,
+    SigningPolicy,
+    Switch,
+    Text,
+    TimeMs,
+    TimeOfDay,
+    UtcOffset,
+    Weekday,
+    operation_name,
+)
+from p2pledger.primitives.text.amounts import amount_text, smallest_units, units_of, units_or_amount
+from p2pledger.primitives.text.dates import WEEKDAYS, day_text, offset_text, time_of_day_text, time_text
+from p2pledger.primitives.text.rates import rate_text, read_rate
+from p2pledger.primitives.text.typed_text import Say, narrow, plain_number, silent
+from p2pledger.primitives.text.typed_times import (
+    read_day,
+    read_time,
+    read_time_of_day,
+    read_utc_offset,
+    read_weekday,
+)
+
+__all__ = ["NAMES", "Names", "field_text", "field_value", "operation_kind", "written"]
+
+NAMES: Final[Mapping[str, type[Operation]]] = {operation_name(kind): kind for kind in OPERATIONS.values()}
+"""The operations by the names that people use."""
+
+_INSTRUMENT: Final = re.compile(r"[A-Z0-9]{1,12}")
+_CODE: Final = re.compile(rb"[A-Z0-9]+\0*")
+_SWITCH: Final = {"on": True, "off": False, "true": True, "false": False, "yes": True, "no": False}
+_UNSEEN: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
+_UNITS: Final = " units"
+_MOST_DIGITS: Final = 30
+"""Characters of a number, with all that parts its thousands."""
+_POLICY: Final = re.compile(r"(\d+) of ([0-9a-f:, ]+?)(?: version (\d+))?", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class Names:
+    """What turns texts into values and back: the accounts that have names, and the decimals of assets."""
+
+    accounts: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
+    decimals: Mapping[bytes, int] = dataclasses.field(default_factory=dict)
+    say: Say = dataclasses.field(default=silent, repr=False, compare=False)
+    """Hears what a value was taken for that may have been meant otherwise."""
+
+    def name_of(self, account: bytes) -> str | None:
+        return next((name for name, held in self.accounts.items() if held == account), None)
+
+
+def operation_kind(name: str) -> type[Operation]:
+    """The operation of this name; a dash is as good as an underscore. InvalidInput ``unknown_operation``."""
+    found = NAMES.get(name.replace("-", "_"))
+    if found is None:
+        hint = meant(name.replace("-", "_"), NAMES) or "docs/operations.md has them all"
+        raise InvalidInput(f"{name!r} is no operation", hint=hint, code="unknown_operation")
+    return found
+
+
+def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") -> Any:
+    """The value of a field that is no list and no record; every kind of it once. ``asset``: of which amounts are."""
+    if isinstance(field, Amount | TimeMs | Day) and field.zero:
+        given = narrow(plain).lower() if isinstance(plain, str) else plain
+        if given == field.zero:
+            return 0
+        if given == "0" or (type(given) is int and not given):
+            names.say(f"{field.name}: 0 was taken as {field.zero}")
+            return 0
+    match field:
+        case Account():
+            if isinstance(plain, str) and (known := as_known(plain.strip(), names.accounts)) in names.accounts:
+                return names.accounts[known]
+            if isinstance(plain, str) and plain and not re.fullmatch(r"[0-9a-fA-F]{64}", plain):
+                hint = meant(plain, names.accounts) or f"It is {expected(field)}"
+                raise InvalidInput(f"there is no account {plain!r}", hint=hint, code="unknown_account")
+            return _bytes(field, plain, field.width, lambda text: None)
+        case AssetName():
+            return _bytes(field, plain, field.width, asset_id)
+        case RegisterCode():
+            return _bytes(field, plain, field.width, register_code)
+        case Instrument():
+            return _bytes(field, plain, field.width, _instrument)
+        case Salt() | Reference() | Digest() | PublicKey() | Signature():
+            return _bytes(field, plain, field.width, lambda text: None)
+        case Blob():
+            data = _bytes(field, plain, None, lambda text: None)
+            if not field.least <= len(data) <= field.most:
+                raise wrong(field, plain)
+            return data
+        case OperationCode() if isinstance(plain, str) and not plain.isdecimal():
+            return operation_kind(plain).code
+        case Weekday():
+            return _integer(field, _typed(field, plain, read_weekday, names), field.least, field.most)
+        case TimeOfDay():
+            return _integer(field, _typed(field, plain, read_time_of_day, names), field.least, field.most)
+        case UtcOffset():
+            return _integer(field, _typed(field, plain, read_utc_offset, names), field.least, field.most)
+        case Rate():
+            return _integer(field, _typed(field, plain, read_rate, names), field.least, field.most)
+        case Number():
+            return _integer(field, plain, field.least, field.most)
+        case Amount():
+            return _integer(field, _amount(field, plain, names, asset), 0, 2**64 - 1)
+        case TimeMs():
+            return _integer(field, _typed(field, plain, read_time, names), 0, 2**64 - 1)
+        case Day():
+            return _integer(field, _typed(field, plain, read_day, names), 0, 2**32 - 1)
+        case Choice():
+            if isinstance(plain, str) and not plain.isdecimal():
+                found = {member.name.lower(): member for member in field.members}.get(plain.lower().replace("-", "_"))
+                if found is None:
+                    raise wrong(field, plain)
+                return found
+            return field.kind(_integer(field, plain, 0, len(field.members) - 1))
+        case Switch():
+            if type(plain) is bool:
+                return plain
+            if not isinstance(plain, str) or plain.lower() not in _SWITCH:
+                raise wrong(field, plain)
+            return _SWITCH[plain.lower()]
+        case Lei() if isinstance(plain, str) and len(plain) == field.most and plain.endswith(("00", "01", "99")):
+            why = f"it ends in {plain[-2:]}, and the check digits of an LEI are 02 to 98"
+            hint = "Look it up again: no such LEI was ever given"
+            raise InvalidInput(f"{plain!r} is no LEI", why=why, hint=hint, code="bad_field")
+        case Text():
+            if not isinstance(plain, str) or not _encodes(plain, field.least, field.most):
+                raise wrong(field, plain)
+            if unseen := _UNSEEN.search(plain):
+                what = f"field {field.name} holds {unseen[0]!r}, which nobody can see"
+                raise InvalidInput(what, hint="Type it anew", code="bad_field")
+            return plain
+        case SigningPolicy():
+            return plain if isinstance(plain, Policy) else _policy(field, plain)
+        case _:
+            raise NotImplementedError(field)
+
+
+def _bytes(field: Field, plain: Plain, width: int | None, named: Callable[[str], bytes | None]) -> bytes:
+    """Bytes as such, in hexadecimal, or by a name. Of another width than this only none, where that may be."""
+    given = plain
+    if isinstance(plain, str):
+        if re.fullmatch(r"([0-9a-fA-F]{2})*", plain) and width in (None, len(plain) // 2):
+            plain = bytes.fromhex(plain)
+        elif plain:
+            plain = named(plain)
+        else:
+            plain = b""
+    if not isinstance(plain, bytes) or (width is not None and len(plain) != width):
+        if plain == b"" and getattr(field, "optional", False):
+            return b""
+        raise wrong(field, given)
+    return plain
+
+
+def _instrument(text: str) -> bytes | None:
+    return text.encode().ljust(12, b"\0") if _INSTRUMENT.fullmatch(text) else None
+
+
+def _integer(field: Field, plain: Plain, least: int, most: int) -> int:
+    number = plain
+    if type(plain) is float and plain.is_integer():
+        number = int(plain)  # some programs write 3 as 3.0
+    elif isinstance(plain, str) and len(plain) <= _MOST_DIGITS:
+        try:
+            whole, _, fraction = plain_number(plain).partition(".")
+        except ValueError:
+            raise wrong(field, plain) from None
+        number = int(whole) if fraction in ("", "0") else plain
+    if type(number) is not int or not least <= number <= most:
+        raise wrong(field, plain)
+    return number
+
+
+def _amount(field: Amount, plain: Plain, names: Names, asset: bytes) -> Plain:
+    """Smallest units of an amount in any writing; what is no text is left to be judged."""
+    if type(plain) is float:
+        # Files have numbers with decimals of their own. 15 digits of them come through unharmed.
+        plain = repr(plain)
+        if not re.fullmatch(r"[\d.]{1,16}", plain):
+            raise InvalidInput(f"{plain} is not exact", where=field.name, hint="Write it in quotes", code="bad_amount")
+    if type(plain) is not int and not isinstance(plain, str):
+        return plain
+
+    def say(sentence: str) -> None:
+        names.say(f"{field.name}: {sentence}")
+
+    try:
+        return _units(field, plain, names, asset, say)
+    except InvalidInput as error:
+        error.where = field.name
+        raise
+
+
+def _units(field: Amount, plain: str | int, names: Names, asset: bytes, say: Say) -> int:
+    if asset in names.decimals and (field.counted or type(plain) is int):
+        return units_or_amount(plain, names.decimals[asset], asset_text(asset), say)
+    if not isinstance(plain, str):
+        return plain
+    if not asset or field.counted or plain.endswith(_UNITS):
+        return smallest_units(plain.removesuffix(_UNITS))
+    if asset not in names.decimals:
+        what = f"the decimals of {asset_text(asset)} are not known, so {field.name} cannot be read"
+        raise InvalidInput(what, hint="Smallest units can be: '150 units'", code="unknown_asset")
+    return units_of(plain, names.decimals[asset], asset_text(asset))
+
+
+def _typed(field: Field, plain: Plain, read: Callable[[str | int, Say], int], names: Names) -> int:
+    """A day, time, weekday or offset, as people or files write it."""
+    plain = written(plain)
+    if type(plain) is not int and not isinstance(plain, str):
+        raise wrong(field, plain)
+    try:
+        return read(plain, lambda sentence: names.say(f"{field.name}: {sentence}"))
+    except ValueError as error:
+        raise InvalidInput(
+            f"{str(plain)[:80]!r} is not what field {field.name} takes",
+            why=str(error)[:200],
+            hint=f"It is {expected(field)}",
+            code="bad_field",
+        ) from None
+
+
+def written(plain: Plain) -> Plain:
+    """As text: files in TOML have dates and moments of their own."""
+    return plain.isoformat() if hasattr(plain, "isoformat") else plain
+
+
+def _encodes(text: str, least: int, most: int) -> bool:
+    try:
+        return least <= len(text.encode()) <= most
+    except UnicodeEncodeError:
+        return False
+
+
+def _policy(field: Field, plain: Plain) -> Policy:
+    found = _POLICY.fullmatch(plain.strip().lower()) if isinstance(plain, str) else None
+    if found is None:
+        raise wrong(field, plain)
+    keys = []
+    for part in found[2].split(","):
+        key, _, weight = part.strip().partition(":")
+        if not re.fullmatch(r"[0-9a-f]{64}", key) or not re.fullmatch(r"[0-9]{0,10}", weight):
+            raise wrong(field, plain)
+        keys.append((bytes.fromhex(key), int(weight or 1)))
+    try:
+        return Policy.decode((int(found[1]), tuple(sorted(keys)), int(found[3] or 1)))
+    except PeerFault as fault:
+        raise InvalidInput("this policy is not possible", why=str(fault), code="bad_policy") from None
+
+
+def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> str:
+    """A value as people read it, and as ``field_value`` reads it back."""
+    if isinstance(field, Amount | TimeMs | Day) and field.zero and not value:
+        return field.zero
+    match field:
+        case Account():
+            return names.name_of(value) or bytes.hex(value)
+        case AssetName():
+            return asset_text(value) if value else ""
+        case RegisterCode() | Instrument():
+            return bytes.decode(value.rstrip(b"\0")) if _CODE.fullmatch(value) else bytes.hex(value)
+        case OperationCode():
+            return operation_name(OPERATIONS[value]) if value in OPERATIONS else str(value)
+        case Weekday():
+            return WEEKDAYS[value]
+        case TimeOfDay():
+            return time_of_day_text(value)
+        case UtcOffset():
+            return offset_text(value)
+        case Rate():
+            return rate_text(value)
+        case Amount():
+            if asset in names.decimals:
+                return amount_text(value, names.decimals[asset])
+            return f"{value:,}{_UNITS if asset else ''}"
+        case TimeMs():
+            return time_text(value)
+        case Day():
+            return day_text(value)
+        case Choice():
+            return field.kind(value).name.lower()
+        case Switch():
+            return "on" if value else "off"
+        case SigningPolicy():
+            keys = ", ".join(f"{key.hex()}{'' if weight == 1 else f':{weight}'}" for key, weight in value.keys)
+            return f"{value.threshold} of {keys} version {value.version}"
+        case _:
+            return value.hex() if isinstance(value, bytes) else str(value)

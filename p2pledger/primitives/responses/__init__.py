@@ -1,0 +1,1 @@
+"""A node's responses to queries and views."""

@@ -1,0 +1,81 @@
+"""What a node tells about limits and committed positions, and its answer to pre-trade checks (docs/credit.md)."""
+
+from __future__ import annotations
+
+import struct
+from enum import IntEnum
+from typing import Final
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.responses.queries import Reply
+
+__all__ = ["MOST_CHECKS", "CheckVerdict", "ChecksAnswer", "LimitLine", "Limits"]
+
+MOST_CHECKS: Final = 256
+"""Pre-trade checks in one call."""
+
+
+class CheckVerdict(IntEnum):
+    """Whether an account can give an amount at a venue, or what stands in the way."""
+
+    OK = 0
+    HOLDING = 1
+    COMMITMENT = 2
+    CREDIT_LINE = 3
+    VENUE_LIMIT = 4
+    RESTRICTED = 5
+    NOT_AUTHORISED = 6
+    VENUE_OFF = 7
+    UNKNOWN = 8
+
+
+@dataclass(frozen=True, slots=True)
+class ChecksAnswer(Reply):
+    """Pre-trade checks at a height, in the order in which they were asked."""
+
+    height: int
+    verdicts: bytes
+    """One byte for each: its ``CheckVerdict``."""
+    amounts: bytes
+    """Eight bytes for each, big-endian: ``available``."""
+
+    @property
+    def available(self) -> tuple[int, ...]:
+        """For each check the greatest amount that would pass."""
+        return struct.unpack(f">{len(self.verdicts)}Q", self.amounts)
+
+
+@dataclass(frozen=True, slots=True)
+class LimitLine:
+    """One limit or committed position. Amounts are in smallest units."""
+
+    kind: str
+    """credit, venue, counterparty, trust or committed."""
+    account: bytes
+    grantor: bytes
+    """Of a committed position: the venue."""
+    asset: bytes
+    decimals: int
+    is_active: bool
+    limit: int
+    """Of a committed position: the units that are set aside."""
+    used: int
+    """By open trades."""
+    available: int
+    """For new trades."""
+    peak: int
+    """The most that was ever used at once."""
+    freed: int
+    """The sum of what trades have used and no longer do."""
+    reserved: int = 0
+    """The part of ``available`` that the venue has reserved."""
+    ends_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """A page of limits and committed positions."""
+
+    lines: tuple[LimitLine, ...]
+    next: bytes
+    """``after`` for the next page; empty on the last one."""

@@ -1,0 +1,68 @@
+"""Statements of the views about late trades (``fails/views.py``). Amounts are in smallest units."""
+
+from __future__ import annotations
+
+from p2pledger.primitives.deferred import dataclass
+
+__all__ = ["CategoryLine", "FailRules", "Penalties", "PenaltyLine"]
+
+
+@dataclass(frozen=True, slots=True)
+class PenaltyLine:
+    """What one business day of one late leg costs.
+
+    ``status`` is pending (until the cut-off), unpriced, lapsed, owed or paid. ``rate`` is a text such as ``0.01%``, and
+    counts for ``rate_days`` days. ``value`` is the quantity at the reference price.
+    """
+
+    instruction: bytes
+    reference: str
+    calendar: str
+    day: int
+    rate: str
+    rate_days: int
+    debtor: bytes
+    creditor: bytes
+    asset: bytes
+    decimals: int
+    quantity: int
+    money: bytes
+    money_decimals: int
+    value: int
+    amount: int
+    paid: int
+    status: str
+
+
+@dataclass(frozen=True, slots=True)
+class Penalties:
+    """A page of the penalties that a party's ``accounts`` pay or get. ``next``: where the next page begins, if any."""
+
+    accounts: tuple[bytes, ...]
+    lines: tuple[PenaltyLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class CategoryLine:
+    """A daily rate, and the securities that the market has named for it."""
+
+    category: str
+    rate: str
+    cfi: str
+    securities: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class FailRules:
+    """What a market has set by *set_fail_rules*."""
+
+    calendar: str
+    owner: bytes
+    money: bytes
+    publishers: tuple[bytes, ...]
+    categories: tuple[CategoryLine, ...]
+    cash_rate: str
+    greatest_age: int
+    buy_in_days: int
+    retry_minutes: int

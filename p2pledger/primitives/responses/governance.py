@@ -1,0 +1,96 @@
+"""What a node tells about proposals and about the rules in force (docs/governance.md)."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Any
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.changes import SetVotingRule
+from p2pledger.primitives.market.governance import Option
+
+__all__ = ["ProposalLine", "ProposalStatement", "ProposalStatus", "Proposals", "RuleLine", "Rulebook", "VoterLine"]
+
+
+class ProposalStatus(StrEnum):
+    OPEN = "open"
+    ACCEPTED = "accepted"
+    """it waits for its time lock or its height"""
+    ENACTED = "enacted"
+    REJECTED = "rejected"
+    LAPSED = "lapsed"
+    """the deadline passed without a quorum"""
+    WITHDRAWN = "withdrawn"
+    FAILED = "failed"
+    """it was accepted, but its changes were no longer possible"""
+
+    @property
+    def is_pending(self) -> bool:
+        return self in (ProposalStatus.OPEN, ProposalStatus.ACCEPTED)
+
+
+@dataclass(frozen=True, slots=True)
+class ProposalLine:
+    """Heights and times that have not come are 0. From ``effective_height`` on all of its changes are in force."""
+
+    number: int
+    id: bytes
+    title: str
+    by: str
+    is_decree: bool
+    status: ProposalStatus
+    why: str
+    made_height: int
+    deadline_ms: int = 0
+    decided_height: int = 0
+    unlocked_ms: int = 0
+    earliest_height: int = 0
+    enacted_height: int = 0
+    effective_height: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Proposals:
+    """A page, oldest first. ``next`` is the number after which the next one begins, or 0."""
+
+    lines: tuple[ProposalLine, ...]
+    next: int
+
+
+@dataclass(frozen=True, slots=True)
+class VoterLine:
+    """``ranking`` is None until it has voted."""
+
+    name: str
+    account: bytes
+    seats: int
+    stake: int
+    ranking: tuple[int, ...] | None
+
+
+@dataclass(frozen=True, slots=True)
+class ProposalStatement:
+    """Options count from 1, and 0 is no change. ``preferences[a][b]`` seats prefer a to b. Each option of ``cycle``
+    beats the next, and the last beats the first."""
+
+    proposal: ProposalLine
+    options: tuple[Option, ...]
+    rules: tuple[SetVotingRule, ...]
+    voters: tuple[VoterLine, ...]
+    preferences: tuple[tuple[int, ...], ...]
+    cycle: tuple[int, ...]
+    winner: int
+
+
+@dataclass(frozen=True, slots=True)
+class RuleLine:
+    """One entry of the rulebook. Its ``facts`` are named numbers, texts, truth values or lists of texts."""
+
+    section: str
+    name: str
+    facts: tuple[tuple[str, Any], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Rulebook:
+    lines: tuple[RuleLine, ...]

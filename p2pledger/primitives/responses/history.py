@@ -1,0 +1,192 @@
+"""What the index of a node keeps of each final block, and what it answers (docs/protocol.md, section 10.3).
+
+An *entry* says one thing that happened to an account: units moved, or a dealing (an instruction, offer, payment, escrow
+or order) changed. It names its transaction by its number in the block, from 1 on; 0 is what fell due.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from enum import IntEnum
+from typing import Annotated, Final, TypeAlias
+
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.reasons import MOST_RULE_BYTES
+from p2pledger.primitives.responses.queries import Reply
+from p2pledger.primitives.schema.field_types import AssetName, Digest
+from p2pledger.primitives.schema.forms import within
+
+__all__ = [
+    "ENTRY_KINDS",
+    "MOST_EVENTS",
+    "MOST_OUTCOMES",
+    "BlockEntries",
+    "DealingEntry",
+    "DealingKind",
+    "Entry",
+    "EventsAnswer",
+    "History",
+    "IndexAnswer",
+    "IndexStatus",
+    "Moment",
+    "MovementEntry",
+    "OutcomeLine",
+    "OutcomesAnswer",
+    "Position",
+    "RowVersion",
+]
+
+MOST_EVENTS: Final = 1_000
+"""Most entries in one answer."""
+MOST_OUTCOMES: Final = 4_096
+"""Most transactions in one question."""
+
+_Word: TypeAlias = Annotated[str, within(0, 64)]
+_Reference: TypeAlias = Annotated[bytes, within(0, 32)]
+_BucketNumber: TypeAlias = Annotated[int, within(0, max(Bucket))]
+
+
+class DealingKind(IntEnum):
+    """What an entry is about that changed. The numbers are those of the tables and never change their meaning."""
+
+    INSTRUCTION = 30
+    OFFER = 34
+    PAYMENT = 40
+    ORDER = 43
+    ESCROW = 45
+
+
+@dataclass(frozen=True, slots=True)
+class MovementEntry:
+    """Units moved. ``source`` is empty where they came into being, ``target`` where they ceased to be.
+
+    The references say for whom or what units are set aside in a bucket. ``operation``: its code, 0 of due work.
+    """
+
+    asset: AssetName
+    amount: int
+    source: _Reference
+    source_bucket: _BucketNumber
+    source_reference: _Reference
+    target: _Reference
+    target_bucket: _BucketNumber
+    target_reference: _Reference
+    cause: _Word
+    operation: int
+
+
+@dataclass(frozen=True, slots=True)
+class DealingEntry:
+    """A dealing went from one status to another; "" where it was not there before, or is no more."""
+
+    kind: DealingKind
+    identifier: Digest
+    reference: Annotated[str, within(0, 1_024)]
+    before: _Word
+    after: _Word
+
+
+Entry: TypeAlias = MovementEntry | DealingEntry
+ENTRY_KINDS: Final[tuple[type[MovementEntry], type[DealingEntry]]] = (MovementEntry, DealingEntry)
+"""An entry is kept as [transaction, place in this list, field, ...]."""
+
+RowVersion: TypeAlias = tuple[int, bytes, bytes | None]
+"""(table, key, row) as a block left it; None: taken away."""
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """What the index keeps of one block.
+
+    ``ids`` has 32 bytes a transaction and ``codes`` 4, as in the outcome of a block; ``rules`` names what refused one,
+    by its number from 0 on. ``entries``: by account, in order; under zeros what concerns everybody.
+    """
+
+    height: int
+    id: bytes
+    time_ms: int
+    ids: bytes
+    codes: bytes
+    rules: Mapping[int, str]
+    entries: Mapping[bytes, Sequence[Value]]
+    rows: Sequence[RowVersion]
+
+
+@dataclass(frozen=True, slots=True)
+class IndexAnswer(Reply):
+    """Where the index of a node listens, on the node's own host. Its certificate proves the node's key."""
+
+    port: int
+
+
+@dataclass(frozen=True, slots=True)
+class IndexStatus(Reply):
+    """``height`` is that of the newest block in the index, ``final_height`` that of the node's newest final one."""
+
+    height: int
+    block: Digest
+    final_height: int
+    size_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
+class Moment(Reply):
+    """The block that answers for a height, a time or a day. ``asked_ms`` is the time that was asked for, 0 for a
+    height; that of a day is its end by ``calendar``, or by UTC where this is empty."""
+
+    height: int
+    block: Digest
+    time_ms: int
+    asked_ms: int
+    calendar: Annotated[str, within(0, 16)]
+
+
+@dataclass(frozen=True, slots=True)
+class Position:
+    """Behind the first ``skip`` entries that an account has in a block, which some bytes of its identifier name; none
+    of them: whatever block has this height."""
+
+    height: int = 0
+    block: Annotated[bytes, within(0, 32)] = b""
+    skip: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class BlockEntries:
+    """Entries of one block, each led by its place among all that the account has there, from 1 on. ``ids``: by number,
+    those of the transactions that they name."""
+
+    height: int
+    block: Digest
+    time_ms: int
+    entries: Annotated[tuple[tuple[Value, ...], ...], within(0, MOST_EVENTS)]
+    ids: Annotated[tuple[tuple[int, Digest], ...], within(0, MOST_EVENTS)]
+
+
+@dataclass(frozen=True, slots=True)
+class EventsAnswer(Reply):
+    """What happened to an account, block by block; ``height`` is that of the newest block in the index. ``next``: where
+    to go on."""
+
+    height: int
+    next: Position
+    blocks: tuple[BlockEntries, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class OutcomeLine:
+    height: int
+    time_ms: int
+    code: int
+    operation: int
+    rule: Annotated[str, within(0, MOST_RULE_BYTES)] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class OutcomesAnswer(Reply):
+    """One line per question; None where no block up to ``height`` has the transaction."""
+
+    height: int
+    lines: tuple[OutcomeLine | None, ...]

@@ -1,0 +1,157 @@
+"""Statements about netting (``netting/views.py``). Amounts are in smallest units, times in ms."""
+
+from __future__ import annotations
+
+from p2pledger.primitives.deferred import dataclass
+
+__all__ = [
+    "CycleLegs",
+    "CycleLine",
+    "CycleNets",
+    "LossLine",
+    "Losses",
+    "MemberLine",
+    "NetLine",
+    "NettedLeg",
+    "NettingMarket",
+    "NettingRecord",
+]
+
+
+@dataclass(frozen=True, slots=True)
+class CycleLine:
+    """One cycle. Times that have not come are 0, except that an open cycle tells in ``closing_ms`` when it will close.
+
+    ``settled`` and ``removed`` add up to ``entered`` once its result is fixed. A trade that was ``novated`` counts as
+    the instructions that replaced it. The ``gridlocked`` ones are among the removed.
+    """
+
+    number: int
+    phase: str
+    opened_ms: int
+    closing_ms: int
+    closed_ms: int
+    blocks: int
+    """Over how many blocks its close was spread."""
+    entered: int
+    settled: int
+    removed: int
+    novated: int
+    gridlocked: int
+
+
+@dataclass(frozen=True, slots=True)
+class MemberLine:
+    account: bytes
+    cap: int
+    cover: int
+    """What its cover counts for, at fresh prices less haircuts."""
+    owes: int
+    """Its net debit in the open cycle, where cash alone is netted."""
+    is_in_default: bool
+
+
+@dataclass(frozen=True, slots=True)
+class NettingMarket:
+    """The terms of a market, its last 200 cycles with the newest first, and the members that the reader may see."""
+
+    market: str
+    mode: str
+    terms: int
+    times: tuple[int, ...]
+    """Minutes of the local day at which cycles close."""
+    cycles: tuple[CycleLine, ...]
+    operator: bytes
+    central_counterparty: bytes
+    money: bytes
+    decimals: int
+    eligible: tuple[bytes, ...]
+    haircuts: tuple[str, ...]
+    publishers: tuple[bytes, ...]
+    greatest_age: int
+    members: tuple[MemberLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class NetLine:
+    """One account in one asset. ``gives`` and ``takes`` are gross, without the instructions that were removed."""
+
+    account: bytes
+    asset: bytes
+    decimals: int
+    gives: int
+    takes: int
+    removed_gives: int
+    removed_takes: int
+    covered: int
+    """The part of the net that was not paid, and became a claim on cover."""
+
+    @property
+    def net(self) -> int:
+        """What the account gets; negative where it delivers."""
+        return self.takes - self.gives
+
+
+@dataclass(frozen=True, slots=True)
+class CycleNets:
+    """A page of nets, by asset and account. ``next`` asks for the next page; it is empty on the last."""
+
+    market: str
+    cycle: CycleLine
+    lines: tuple[NetLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class NettedLeg:
+    instruction: bytes
+    reference: str
+    giver: bytes
+    taker: bytes
+    asset: bytes
+    decimals: int
+    amount: int
+    outcome: str
+    """Of its instruction: pending, settled, removed or gridlocked."""
+    is_short: bool
+    """Whether the instruction was removed for this leg."""
+
+
+@dataclass(frozen=True, slots=True)
+class CycleLegs:
+    """A page of legs, the oldest instruction first. ``next`` as in ``CycleNets``."""
+
+    market: str
+    cycle: CycleLine
+    lines: tuple[NettedLeg, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class LossLine:
+    """``loss`` is ``claim`` less ``recovered``. Who has gained by the close-out has no claim, and ``owes`` the gain."""
+
+    creditor: bytes
+    claim: int
+    recovered: int
+    loss: int
+    owes: int
+
+
+@dataclass(frozen=True, slots=True)
+class Losses:
+    """What a member that did not perform has cost its creditors. ``declared_ms`` is 0 unless it is in default."""
+
+    market: str
+    member: bytes
+    money: bytes
+    decimals: int
+    declared_ms: int
+    ended_ms: int
+    closed_out: int
+    unpriced: int
+    """Trades that gave no claim, because no price of an asset was ever published."""
+    lines: tuple[LossLine, ...]
+
+
+NettingRecord = NettingMarket | CycleNets | CycleLegs | Losses

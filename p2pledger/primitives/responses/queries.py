@@ -1,0 +1,323 @@
+"""What a node answers to the questions of a client (docs/protocol.md, section 10): one record for each kind.
+
+The node makes them (``network/queries.py``), the client gets them (``api/questions.py``); their fields are the array
+between the two. Views have answers of their own, whose bytes are versioned: ``views.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated, Any, Self, TypeAlias
+
+from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.reasons import MOST_RULE_BYTES
+from p2pledger.primitives.schema.field_types import Account, AssetName, Digest, Weight
+from p2pledger.primitives.schema.forms import Formed, function_of, reader_of, within
+from p2pledger.primitives.text.display import html_of
+
+__all__ = [
+    "AssetLine",
+    "AssetsAnswer",
+    "BatchAnswer",
+    "BlockAnswer",
+    "ForkLine",
+    "ForksAnswer",
+    "HeadAnswer",
+    "HolderLine",
+    "HoldersAnswer",
+    "HoldingLine",
+    "HoldingsAnswer",
+    "LookupAnswer",
+    "LookupLine",
+    "NodeStatus",
+    "PartyAnswer",
+    "ProofsAnswer",
+    "Reply",
+    "RowAnswer",
+    "RowsAnswer",
+    "SimulationAnswer",
+    "SupplyAnswer",
+    "SupplyLine",
+    "TransactionLine",
+    "TransactionsAnswer",
+    "ViewAnswer",
+]
+
+_Name: TypeAlias = Annotated[str, within(0, 64)]
+_Word: TypeAlias = Annotated[str, within(0, 32)]
+_Sentence: TypeAlias = Annotated[str, within(0, 1_024)]
+_Rule: TypeAlias = Annotated[str, within(0, MOST_RULE_BYTES)]
+
+
+class Reply(Formed):
+    """Base of the answers: `values` is the result that travels, `read` takes it from one that came."""
+
+    __slots__ = ()
+
+    @classmethod
+    def _made_names(cls) -> tuple[str, ...]:
+        return ("values", "read")
+
+    @classmethod
+    def methods(cls) -> Mapping[str, Any]:
+        return {"values": function_of(cls, "lambda self: ({written})"), "read": staticmethod(reader_of(cls))}
+
+    def values(self) -> tuple[Value, ...]:
+        """The array that is sent."""
+        raise NotImplementedError
+
+    def _repr_html_(self) -> str:
+        return html_of(self)
+
+    @classmethod
+    def read(cls, fields: Fields) -> Self:
+        """From the fields of the array. PeerFault ``malformed`` unless they have the answer's form."""
+        raise NotImplementedError
+
+
+@dataclass(frozen=True, slots=True)
+class NodeStatus(Reply):
+    name: _Name
+    final_height: int
+    final_block: Digest
+    view: int
+    state_height: int
+    state_root: Digest
+    mempool_bytes: int
+    held_batches: int
+    peers: int
+    catching_up: bool
+    core: _Sentence
+    transactions_final: int
+    engine: _Word
+    profile: _Word
+    head_height: int
+    head: Digest
+    head_weight: Weight
+    forks: int
+    batches_dropped: int
+    given_up: int
+    questions_refused: int
+    offences: int
+
+
+@dataclass(frozen=True, slots=True)
+class HeadAnswer(Reply):
+    """The chain that the node follows: its newest executed block, its weight, and why this one."""
+
+    height: int
+    block: Digest
+    weight: Weight
+    final_height: int
+    final_block: Digest
+    reason: _Sentence
+
+
+@dataclass(frozen=True, slots=True)
+class ForkLine(Reply):
+    """A reorganisation: the node left ``depth`` blocks up to ``old`` for others up to ``new``, at ``height``, and these
+    transactions fell out (at most 512 of them)."""
+
+    height: int
+    old: Digest
+    new: Digest
+    ancestor: Digest
+    reason: _Sentence
+    reverted: Annotated[tuple[Digest, ...], within(0, 4_096)]
+    depth: int
+
+
+@dataclass(frozen=True, slots=True)
+class ForksAnswer:
+    """The last reorganisations, newest last. Written by hand: the lines are the array, not one field of it."""
+
+    lines: tuple[ForkLine, ...]
+
+    def values(self) -> tuple[Value, ...]:
+        """The array that is sent."""
+        return tuple([line.values() for line in self.lines])
+
+
+@dataclass(frozen=True, slots=True)
+class HoldingLine:
+    asset: AssetName
+    free: int
+    locked: int
+
+
+@dataclass(frozen=True, slots=True)
+class HolderLine:
+    account: Account
+    free: int
+    locked: int
+
+
+@dataclass(frozen=True, slots=True)
+class AssetLine:
+    asset: AssetName
+    kind: int
+    decimals: int
+    issuer: Account
+    issued: int
+    redeemed: int
+    name: _Sentence
+
+
+@dataclass(frozen=True, slots=True)
+class HoldingsAnswer(Reply):
+    """What an account holds after the block of ``height``; likewise the others."""
+
+    height: int
+    lines: tuple[HoldingLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class HoldersAnswer(Reply):
+    height: int
+    lines: tuple[HolderLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class AssetsAnswer(Reply):
+    height: int
+    lines: tuple[AssetLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class PartyAnswer(Reply):
+    """``policy`` is [threshold, [[key, weight], ...], version]."""
+
+    height: int
+    name: _Sentence
+    roles: Annotated[tuple[str, ...], within(0, 64)]
+    policy: Annotated[tuple[Value, ...], within(0, 3)]
+
+
+@dataclass(frozen=True, slots=True)
+class BlockAnswer(Reply):
+    """Canonical bytes. ``finalisation`` is empty where only a later block has one; ``codes`` 4 bytes a transaction."""
+
+    block: bytes
+    finalisation: bytes
+    codes: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class BatchAnswer(Reply):
+    """A signed batch."""
+
+    batch: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionLine:
+    """``index`` counts the transactions of the block from 0. ``signed`` are its canonical bytes, or empty where it does
+    not concern who asks."""
+
+    index: int
+    id: Digest
+    code: int
+    operation: int
+    signed: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionsAnswer(Reply):
+    """Transactions of one block. ``next``: from where on to ask again; 0 where these are all."""
+
+    height: int
+    time_ms: int
+    lines: tuple[TransactionLine, ...]
+    next: int
+
+
+@dataclass(frozen=True, slots=True)
+class LookupLine:
+    height: int
+    code: int
+    operation: int
+    rule: _Rule = ""
+
+
+@dataclass(frozen=True, slots=True)
+class LookupAnswer(Reply):
+    """One line per question; None where no such transaction is remembered."""
+
+    height: int
+    lines: tuple[LookupLine | None, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SimulationAnswer(Reply):
+    """The receipt that the transaction would get at ``height`` and ``time_ms`` on the state named."""
+
+    code: int
+    operation: int
+    height: int
+    time_ms: int
+    state_height: int
+    state_root: Digest
+    rule: _Rule = ""
+    """Names what would refuse it, where a rule of the market does."""
+
+
+@dataclass(frozen=True, slots=True)
+class RowAnswer(Reply):
+    """A row and what proves it: ``proof`` under the state root that ``block`` certifies, which ``finalisation`` makes
+    final. Bytes as in docs/protocol.md, sections 6 to 8."""
+
+    height: int
+    value: bytes | None
+    proof: bytes
+    block: bytes
+    finalisation: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ProofsAnswer(Reply):
+    """Proofs of several rows under one root, with the header that certifies it and that header's finalisation."""
+
+    height: int
+    proofs: tuple[bytes, ...]
+    block: bytes
+    finalisation: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class RowsAnswer(Reply):
+    """(key, row) of a table as stored, after the block of ``height``."""
+
+    height: int
+    lines: tuple[tuple[bytes, bytes], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SupplyLine:
+    """``free`` and ``locked`` are sums over all holdings, ``locks`` over the rows that say what is locked for whom."""
+
+    asset: AssetName
+    issued: int
+    redeemed: int
+    free: int
+    locked: int
+    locks: int
+
+
+@dataclass(frozen=True, slots=True)
+class SupplyAnswer(Reply):
+    """``findings`` say what does not add up; none is how it must be."""
+
+    height: int
+    state_root: Digest
+    lines: tuple[SupplyLine, ...]
+    findings: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ViewAnswer(Reply):
+    """The bytes of a statement about the state after the block of ``height``, whose root it was read under."""
+
+    height: int
+    state_root: Digest
+    statement: bytes

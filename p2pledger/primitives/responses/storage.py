@@ -1,0 +1,57 @@
+"""What a node answers about what it keeps: heights, snapshots and turns (docs/storage.md)."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.queries import Reply
+from p2pledger.primitives.schema.forms import within
+
+__all__ = ["MOST_SNAPSHOTS", "MOST_TURNS", "ChunkAnswer", "Pruned", "StorageAnswer", "TurnsAnswer"]
+
+MOST_SNAPSHOTS: Final = 4
+MOST_TURNS: Final = 64
+"""In one answer."""
+
+
+class Pruned(InvalidInput):
+    """What was asked for lies below ``first_height``, the oldest height that this node can answer for."""
+
+    code = "pruned"
+
+    def __init__(self, what: str, first_height: int) -> None:
+        super().__init__(
+            f"{what} is pruned here",
+            why=f"this node answers from height {first_height} on",
+            hint="Ask from there on, or ask an archive node",
+        )
+        self.first_height = first_height
+
+
+@dataclass(frozen=True, slots=True)
+class StorageAnswer(Reply):
+    """The node has the blocks from ``first_height`` to ``final_height``; an archive has them from 1 on.
+
+    ``snapshots``: (height, bytes) of those that it offers, newest first.
+    """
+
+    first_height: int
+    final_height: int
+    snapshots: Annotated[tuple[tuple[int, int], ...], within(0, MOST_SNAPSHOTS)]
+
+
+@dataclass(frozen=True, slots=True)
+class TurnsAnswer(Reply):
+    """Encoded turns (``ledger/finality.py``) of consecutive epochs, from the one that was asked for."""
+
+    turns: Annotated[tuple[bytes, ...], within(1, MOST_TURNS)]
+
+
+@dataclass(frozen=True, slots=True)
+class ChunkAnswer(Reply):
+    """One chunk of a snapshot, and the cursor of the next one. An empty chunk ends the snapshot."""
+
+    chunk: bytes
+    cursor: int

@@ -1,0 +1,401 @@
+"""Fields: what may stand in one place of an encoded array, each kind with its width and limits.
+
+A field is one of few encodings: bytes of a width, a number, a truth value, text. What differs beyond that is what it
+means to people. How fields make up records, and these operations, rows and messages: ``forms.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import field
+from enum import IntEnum, StrEnum
+from types import MappingProxyType
+from typing import Any, ClassVar, Final, TypeAlias
+
+from p2pledger.primitives.codec import U64_MAX, Fields, Value
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.policies import Policy
+
+__all__ = [
+    "ANY_SIZE",
+    "Account",
+    "Amount",
+    "Anything",
+    "AssetName",
+    "Blob",
+    "Choice",
+    "Day",
+    "Digest",
+    "Field",
+    "Instrument",
+    "Lei",
+    "Number",
+    "OperationCode",
+    "PublicKey",
+    "Rate",
+    "Reference",
+    "RegisterCode",
+    "Salt",
+    "Shape",
+    "Signature",
+    "SigningPolicy",
+    "Switch",
+    "Text",
+    "TimeMs",
+    "TimeOfDay",
+    "UtcOffset",
+    "Weekday",
+    "Weight",
+    "Word",
+]
+
+U32_MAX: Final = 2**32 - 1
+ANY_SIZE: Final = U32_MAX
+"""The most bytes or items where nothing but the size of the whole message limits them."""
+_MOST_DIGITS: Final = 128
+
+Shape: TypeAlias = tuple[Any, ...]
+"""A form as the cores check it: what is left of a field without its name and meaning.
+
+`("bytes", least, most)`, `("bytes or nothing", width)`, `("number", least, most)`, `("switch",)`,
+`("text", least, most)` in bytes, `("policy",)`, `("record", shape, ...)`, `("list", least, most, ascending, shape)`.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Field:
+    """One place in a form. ``name`` is the attribute that holds its value, ``since`` the rules version that added it
+    to an operation which had been there before."""
+
+    name: str
+    since: int = field(default=1, kw_only=True)
+
+    @property
+    def shape(self) -> Shape:
+        """What the cores check. NotImplementedError for what no operation has."""
+        raise NotImplementedError
+
+    @property
+    def first_shape(self) -> Shape:
+        """The same in the form that the operation came with."""
+        return self.shape
+
+    @property
+    def reading(self) -> tuple[str, Mapping[str, int]]:
+        """The method of ``Fields`` that reads a value of this shape, and the limits that it is given."""
+        kind, *limits = self.shape
+        method, names, without = _READINGS[kind]
+        if kind == "bytes" and limits[0] == limits[1]:
+            return method, {"width": limits[0]}
+        return method, {name: limit for name, limit in zip(names, limits, strict=True) if limit not in (0, without)}
+
+    def encode(self, value: Any) -> Value:
+        """What stands in the encoded array for a value of the attribute."""
+        return value
+
+    def read(self, fields: Fields) -> Any:
+        """The next field, as the attribute holds it. PeerFault ``malformed`` unless it has this form."""
+        method, limits = self.reading
+        return getattr(fields, method)(self.name, **limits)
+
+
+_READINGS: Final[Mapping[str, tuple[str, tuple[str, ...], int]]] = MappingProxyType(
+    {
+        "bytes": ("binary", ("least", "most"), ANY_SIZE),
+        "bytes or nothing": ("binary_or_nothing", ("width",), 0),
+        "number": ("integer", ("least", "most"), U64_MAX),
+        "text": ("text", ("least", "most"), ANY_SIZE),
+        "switch": ("boolean", (), 0),
+    }
+)
+"""Shape -> the method of ``Fields``, its limits, and which of them says nothing."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Bytes(Field):
+    """Bytes of one width; none at all where the field is optional and absent."""
+
+    optional: bool = False
+    width: ClassVar[int]
+
+    @property
+    def shape(self) -> Shape:
+        return ("bytes or nothing", self.width) if self.optional else ("bytes", self.width, self.width)
+
+
+@dataclass(frozen=True, slots=True)
+class Account(_Bytes):
+    """An account, or a party by its account."""
+
+    width: ClassVar[int] = 32
+
+
+@dataclass(frozen=True, slots=True)
+class AssetName(_Bytes):
+    """An instrument in a register, such as ``CNY@ICBC``."""
+
+    width: ClassVar[int] = 16
+
+
+@dataclass(frozen=True, slots=True)
+class RegisterCode(_Bytes):
+    """A register, such as ``CSDC``; zero bytes at its end."""
+
+    width: ClassVar[int] = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Instrument(_Bytes):
+    """An instrument without its register, such as an ISIN; zero bytes at its end."""
+
+    width: ClassVar[int] = 12
+
+
+@dataclass(frozen=True, slots=True)
+class Salt(_Bytes):
+    """Bytes of the maker's choice, which give what is made an identifier of its own."""
+
+    width: ClassVar[int] = 16
+
+
+@dataclass(frozen=True, slots=True)
+class Reference(_Bytes):
+    """The identifier of an object, as ``names.object_id`` makes it."""
+
+    width: ClassVar[int] = 32
+
+
+@dataclass(frozen=True, slots=True)
+class Digest(_Bytes):
+    """A SHA-256 hash of something outside, such as a document."""
+
+    width: ClassVar[int] = 32
+
+
+@dataclass(frozen=True, slots=True)
+class PublicKey(_Bytes):
+    """An Ed25519 public key."""
+
+    width: ClassVar[int] = 32
+
+
+@dataclass(frozen=True, slots=True)
+class Signature(_Bytes):
+    """An Ed25519 signature."""
+
+    width: ClassVar[int] = 64
+
+
+@dataclass(frozen=True, slots=True)
+class Blob(Field):
+    """Bytes that mean something elsewhere."""
+
+    least: int = 0
+    most: int = 1_024
+
+    @property
+    def shape(self) -> Shape:
+        return ("bytes", self.least, self.most)
+
+
+@dataclass(frozen=True, slots=True)
+class Number(Field):
+    """An integer from ``least`` to ``most``."""
+
+    least: int = 0
+    most: int = U64_MAX
+
+    @property
+    def shape(self) -> Shape:
+        return ("number", self.least, self.most)
+
+
+@dataclass(frozen=True, slots=True)
+class OperationCode(Number):
+    """The code of an operation; people write its name."""
+
+    least: int = 1
+    most: int = 65_535
+
+
+@dataclass(frozen=True, slots=True)
+class Weekday(Number):
+    """A day of the week, 0 = Monday; people write its name."""
+
+    most: int = 6
+
+
+@dataclass(frozen=True, slots=True)
+class TimeOfDay(Number):
+    """Minutes since midnight; people write 09:00."""
+
+    most: int = 1_439
+
+
+@dataclass(frozen=True, slots=True)
+class UtcOffset(Number):
+    """Minutes from UTC, plus 1440, so that it is never negative; people write +08:00."""
+
+    most: int = 2_880
+
+
+@dataclass(frozen=True, slots=True)
+class Rate(Number):
+    """A rate of interest in billionths, plus ten billion, so that it is never negative; people write -0.2%."""
+
+    most: int = 20_000_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Amount(Field):
+    """Smallest units of an asset: of the one in field ``of``, else of the asset field before it, else after it."""
+
+    of: str = ""
+    """An asset; or an instrument with its register before it; or legs, of whose money it is an amount."""
+    counted: bool = False
+    """Whether people may write smallest units as a plain number: so it is where no asset stands beside it."""
+    zero: str = ""
+    """What people write for 0 where that is no amount, such as `all`."""
+
+    @property
+    def shape(self) -> Shape:
+        return ("number", 0, U64_MAX)
+
+
+@dataclass(frozen=True, slots=True)
+class TimeMs(Field):
+    """Milliseconds since 1970-01-01, UTC."""
+
+    zero: str = ""
+    """What people write for 0 where that is no moment, such as `never`."""
+
+    @property
+    def shape(self) -> Shape:
+        return ("number", 0, U64_MAX)
+
+
+@dataclass(frozen=True, slots=True)
+class Day(Field):
+    """Days since 1970-01-01."""
+
+    zero: str = ""
+    """What people write for 0 where that is no day."""
+
+    @property
+    def shape(self) -> Shape:
+        return ("number", 0, U32_MAX)
+
+
+@dataclass(frozen=True, slots=True)
+class Choice(Field):
+    """One member of an enumeration that counts without gaps; in operations from 0."""
+
+    kind: type[IntEnum]
+    last: int = -1
+    """The last member that may stand here, where not all may; -1: the last one that there is."""
+
+    @property
+    def members(self) -> tuple[IntEnum, ...]:
+        """Those that may stand here."""
+        return tuple([member for member in self.kind if self.last < 0 or member <= self.last])
+
+    @property
+    def shape(self) -> Shape:
+        return ("number", int(min(self.kind)), int(max(self.members)))
+
+    def encode(self, value: Any) -> Value:
+        return int(value)
+
+    def read(self, fields: Fields) -> IntEnum:
+        _, least, most = self.shape
+        return self.kind(fields.integer(self.name, least=least, most=most))
+
+
+@dataclass(frozen=True, slots=True)
+class Word(Field):
+    """One member of an enumeration of texts."""
+
+    kind: type[StrEnum]
+
+    def encode(self, value: Any) -> Value:
+        return str(value)
+
+    def read(self, fields: Fields) -> StrEnum:
+        value = fields.text(self.name)
+        try:
+            return self.kind(value)
+        except ValueError:
+            raise PeerFault(f"field {self.name} is none of {', '.join(self.kind)}", code="malformed") from None
+
+
+@dataclass(frozen=True, slots=True)
+class Switch(Field):
+    """True or false."""
+
+    @property
+    def shape(self) -> Shape:
+        return ("switch",)
+
+
+@dataclass(frozen=True, slots=True)
+class Text(Field):
+    """UTF-8 of ``least`` to ``most`` bytes. Where ``first_most`` is not 0, more than that need rules ``more_since``."""
+
+    least: int = 1
+    most: int = 64
+    first_most: int = 0
+    more_since: int = 1
+
+    @property
+    def shape(self) -> Shape:
+        return ("text", self.least, self.most)
+
+    @property
+    def first_shape(self) -> Shape:
+        return ("text", self.least, self.first_most or self.most)
+
+
+@dataclass(frozen=True, slots=True)
+class Lei(Text):
+    """A legal entity identifier (ISO 17442); empty where there need be none."""
+
+    least: int = 0
+    most: int = 20
+
+
+@dataclass(frozen=True, slots=True)
+class SigningPolicy(Field):
+    """Who may sign for an account: `[threshold, [[key (32), weight], ...], version]`."""
+
+    @property
+    def shape(self) -> Shape:
+        return ("policy",)
+
+    def encode(self, value: Any) -> Value:
+        return value.values()
+
+    def read(self, fields: Fields) -> Policy:
+        return Policy.decode(fields.array(self.name, most=3))
+
+
+@dataclass(frozen=True, slots=True)
+class Weight(Field):
+    """An integer of any size, written as decimal digits: the weight of a chain does not fit 64 bits."""
+
+    def encode(self, value: Any) -> Value:
+        return str(value)
+
+    def read(self, fields: Fields) -> int:
+        text = fields.text(self.name, most=_MOST_DIGITS)
+        if not text.isdecimal():
+            raise PeerFault(f"field {self.name} is no number", code="malformed")
+        return int(text)
+
+
+@dataclass(frozen=True, slots=True)
+class Anything(Field):
+    """Any value that the codec allows, judged by whoever asked for it."""
+
+    def read(self, fields: Fields) -> Value:
+        return fields.value()

@@ -1,0 +1,643 @@
+"""The form of a record, written down once: its annotated fields, in order.
+
+    @dataclass(frozen=True, slots=True)
+    class SetHold(Operation):
+        code: ClassVar[int] = 53
+        instruction: Reference
+        party: Account
+        on: bool
+
+To a type checker these are bytes, bytes and a truth value. What more there is to say of a field stands in its
+annotation: `Annotated[str, within(1, 64)]` is a text of so many bytes, `Annotated[tuple[Leg, ...], within(0, 600)]`
+a list of so many legs, `Annotated[Account, OPTIONAL]` an account or none; the common ones have names
+(``field_types.py``). A plain type is a field without limits of its own, and a dataclass is an array of its
+fields. `Annotated` with a kind of field (``fields.py``) is that kind.
+
+All that is hashed, signed, stored or sent by name is such a record: operations (the array `[code, field, ...]`),
+messages, rows of the state, statements. From the form come that array and the way back (here), and for operations also
+the form check of both cores (``native/forms.h`` and ``_forms.py``, written anew by ``make forms``), texts for people
+(``notation/operations.py``) and their reference (docs/operations.md).
+
+There are two ways back. ``reader_of`` judges what somebody sent. ``restorer_of`` takes what this node has written
+itself, or a certified root vouches for, and looks at nothing but the number of fields. For each record the functions
+are made once, as source that says what one would write by hand: no loop over fields is left when they run.
+
+An operation may *grow* with a later version of the rules: `since(4)` stands beside a field that version 4 added at its
+end, and `beyond(64, 4)` beside a text that had 64 bytes at most before. An operation is always written in the first
+form that holds it, so its bytes are the ones that it had; the fields that were added are left out where all have their
+defaults, which are zero or empty.
+
+A field that may be absent is zero bytes long; a list is a tuple, and where it ascends, no two of its items are alike
+(records: in their first field). In operations lists and records nest at most three deep.
+"""
+
+from __future__ import annotations
+
+import re
+import types
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import fields, is_dataclass, replace
+from enum import Enum, IntEnum, StrEnum
+from functools import partial
+from itertools import pairwise
+from typing import (
+    Annotated,
+    Any,
+    ClassVar,
+    Final,
+    Self,
+    TypeAlias,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
+
+from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.deferred import dataclass, defer
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.making import function_that_makes, once
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.fields import (
+    ANY_SIZE,
+    Account,
+    Amount,
+    Anything,
+    AssetName,
+    Blob,
+    Choice,
+    Day,
+    Digest,
+    Field,
+    Instrument,
+    Lei,
+    Number,
+    OperationCode,
+    PublicKey,
+    Rate,
+    Reference,
+    RegisterCode,
+    Salt,
+    Shape,
+    Signature,
+    SigningPolicy,
+    Switch,
+    Text,
+    TimeMs,
+    TimeOfDay,
+    UtcOffset,
+    Weekday,
+    Weight,
+    Word,
+)
+
+__all__ = [
+    "ASCENDING",
+    "MOST_DEPTH",
+    "OPTIONAL",
+    "Account",
+    "Amount",
+    "AssetName",
+    "Blob",
+    "Choice",
+    "Day",
+    "Digest",
+    "Field",
+    "Form",
+    "Formed",
+    "Instrument",
+    "Lei",
+    "ListOf",
+    "Maybe",
+    "Number",
+    "Operation",
+    "OperationCode",
+    "PublicKey",
+    "Rate",
+    "Record",
+    "Reference",
+    "RegisterCode",
+    "Row",
+    "Salt",
+    "Shape",
+    "Signature",
+    "SigningPolicy",
+    "Switch",
+    "Text",
+    "TimeMs",
+    "TimeOfDay",
+    "UtcOffset",
+    "Weekday",
+    "beyond",
+    "counted",
+    "fields_within",
+    "first_form_of",
+    "form_of",
+    "function_of",
+    "operation_name",
+    "read_fields",
+    "reader_of",
+    "restorer_of",
+    "since",
+    "up_to",
+    "values_of",
+    "within",
+    "zero_is",
+]
+
+MOST_DEPTH: Final = 4
+
+# Fields that hold fields ----------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Record(Field):
+    """The fields of ``kind``, a frozen dataclass, as an array."""
+
+    kind: type[Any]
+
+    @property
+    def form(self) -> Form:
+        return form_of(self.kind)
+
+    @property
+    def shape(self) -> Shape:
+        return ("record", *[field.shape for field in self.form])
+
+    def encode(self, value: Any) -> Value:
+        return values_of(self.form, value)
+
+    def read(self, fields: Fields) -> Any:
+        count = len(self.form)
+        return reader_of(self.kind)(Fields(fields.array(self.name, most=count), what=self.name, count=count))
+
+
+@dataclass(frozen=True, slots=True)
+class Row(Field):
+    """Fields as an array that is a tuple here too; for two or three that need no class of their own."""
+
+    form: tuple[Field, ...]
+
+    @property
+    def shape(self) -> Shape:
+        return ("record", *[field.shape for field in self.form])
+
+    def encode(self, value: Any) -> Value:
+        return tuple([field.encode(item) for field, item in zip(self.form, value, strict=True)])
+
+    def read(self, fields: Fields) -> tuple[Any, ...]:
+        row = fields.array(self.name, most=len(self.form))
+        return tuple(read_fields(self.form, Fields(row, what=self.name, count=len(self.form))))
+
+
+@dataclass(frozen=True, slots=True)
+class ListOf(Field):
+    """``least`` to ``most`` items of one kind; strictly ascending where that is asked. Where ``first_most`` is not 0,
+    more than that need rules ``more_since``."""
+
+    item: Field
+    least: int = 0
+    most: int = 256
+    ascending: bool = False
+    first_most: int = 0
+    more_since: int = 1
+
+    @property
+    def shape(self) -> Shape:
+        return ("list", self.least, self.most, self.ascending, self.item.shape)
+
+    @property
+    def first_shape(self) -> Shape:
+        return ("list", self.least, self.first_most or self.most, self.ascending, self.item.shape)
+
+    def encode(self, value: Any) -> Value:
+        return tuple([self.item.encode(item) for item in value])
+
+    def read(self, fields: Fields) -> tuple[Any, ...]:
+        rows = fields.array(self.name, most=self.most)
+        if len(rows) < self.least:
+            raise PeerFault(f"field {self.name} has fewer than {self.least} items", code="malformed")
+        items = rows
+        if not _are_plain(self.item, rows):
+            within = Fields(rows, what=self.name, count=len(rows))
+            items = tuple([self.item.read(within) for _ in rows])
+        if self.ascending:
+            keys = [_first(row) for row in rows]
+            if any(one >= other for one, other in pairwise(keys)):
+                raise PeerFault(f"field {self.name} does not ascend", code="malformed")
+        return items
+
+
+def _are_plain(item: Field, values: tuple[Value, ...]) -> bool:
+    """Whether all these values are good, and stand for themselves: seen at once, for long lists of bytes or numbers.
+
+    Where it is not so, or not so simple, each is read by itself, which names what is wrong.
+    """
+    if type(item).read is not Field.read:
+        return type(item) is Anything
+    kind, *limits = item.shape
+    if kind == "bytes":
+        sizes = set(map(len, values)) if set(map(type, values)) <= {bytes} else {-1}
+    elif kind == "number":
+        sizes = set(values) if set(map(type, values)) <= {int} else {-1}
+    else:
+        return False
+    return not sizes or (limits[0] <= min(sizes) and max(sizes) <= limits[1])
+
+
+def _first(value: Value) -> Value:
+    """What decides about the place of an item: itself, or its first field."""
+    while type(value) is tuple:
+        value = value[0]
+    return value
+
+
+@dataclass(frozen=True, slots=True)
+class Maybe(Field):
+    """Something or nil. No operation has it: what is absent there is zero bytes long."""
+
+    item: Field
+
+    def encode(self, value: Any) -> Value:
+        return None if value is None else self.item.encode(value)
+
+    def read(self, fields: Fields) -> Any:
+        value = fields.value()
+        return None if value is None else self.item.read(Fields((value,), what=self.name, count=1))
+
+
+Form: TypeAlias = tuple[Field, ...]
+
+
+def values_of(form: Form, record: Any) -> tuple[Value, ...]:
+    """The array that stands for the attributes of a record."""
+    return tuple([field.encode(getattr(record, field.name)) for field in form])
+
+
+def read_fields(form: Form, fields: Fields) -> list[Any]:
+    """The values of a form, in its order."""
+    return [field.read(fields) for field in form]
+
+
+def fields_within(form: Form, depth: int = 0) -> Iterator[tuple[Field, int]]:
+    """All fields of a form, those inside lists and records too, each with the number of those around it."""
+    for field in form:
+        yield field, depth
+        if isinstance(field, ListOf | Maybe):
+            yield from fields_within((field.item,), depth + 1)
+        if isinstance(field, Record | Row):
+            yield from fields_within(field.form, depth + 1)
+
+
+# From annotations -----------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class _Mark:
+    """What an annotation says beside the kind of its field: attributes of the field, with their values."""
+
+    said: tuple[tuple[str, Any], ...]
+
+
+OPTIONAL: Final = _Mark((("optional", True),))
+"""The bytes may be absent."""
+ASCENDING: Final = _Mark((("ascending", True),))
+"""The items of the list ascend."""
+
+
+def within(least: int, most: int) -> _Mark:
+    """From ``least`` to ``most``: a number, the bytes of a text or of bytes, the items of a list."""
+    return _Mark((("least", least), ("most", most)))
+
+
+def since(rules_version: int) -> _Mark:
+    """The field was added to its operation by this rules version. It has a default, which is zero or empty."""
+    return _Mark((("since", rules_version),))
+
+
+def beyond(first_most: int, rules_version: int) -> _Mark:
+    """A text of more than ``first_most`` bytes, or a list of more items, needs this rules version."""
+    return _Mark((("first_most", first_most), ("more_since", rules_version)))
+
+
+def up_to(last: IntEnum) -> _Mark:
+    """Of an enumeration the members up to this one: those that came later may not stand here."""
+    return _Mark((("last", int(last)),))
+
+
+def counted(*, of: str = "", zero: str = "") -> _Mark:
+    """An amount without an asset beside it: see ``fields.Amount``."""
+    return _Mark((("of", of), ("counted", True), ("zero", zero)))
+
+
+def zero_is(word: str) -> _Mark:
+    """What people write for 0 of an amount, a day or a time where it is none."""
+    return _Mark((("zero", word),))
+
+
+@once
+def form_of(kind: type[Any]) -> Form:
+    """The form of a dataclass: the one that it declares as ``form``, else what its annotations say."""
+    declared = vars(kind).get("form")
+    if isinstance(declared, tuple):
+        return declared
+    hints = get_type_hints(kind, include_extras=True)
+    return tuple([_field(hints[one.name], one.name) for one in fields(kind) if one.init])
+
+
+def _field(hint: Any, name: str, *, is_item: bool = False) -> Field:
+    """The field that an annotation means. Items have the name of their kind where that has one."""
+    marks: list[Any] = []
+    if get_origin(hint) is Annotated:
+        hint, *marks = get_args(hint)
+    given = next((mark for mark in marks if isinstance(mark, Field)), None)
+    if given is None:
+        field = _plain_field(hint, _item_name(hint) if is_item else name)
+    else:
+        field = replace(given, name=given.name if is_item else name)
+    return replace(field, **{name: value for mark in marks if isinstance(mark, _Mark) for name, value in mark.said})
+
+
+def _item_name(hint: Any) -> str:
+    is_named = isinstance(hint, type) and (is_dataclass(hint) or issubclass(hint, Enum))
+    return hint.__name__.lower() if is_named else "item"
+
+
+def _plain_field(hint: Any, name: str) -> Field:
+    """The field of a type that says nothing about limits."""
+    origin, inside = get_origin(hint), get_args(hint)
+    if origin is tuple and inside[-1] is Ellipsis:
+        return ListOf(name, _field(inside[0], name, is_item=True), 0, ANY_SIZE)
+    if origin is tuple:
+        return Row(name, tuple([_field(part, name, is_item=True) for part in inside]))
+    if origin in (Union, types.UnionType) and inside[1:] == (types.NoneType,):
+        return Maybe(name, _field(inside[0], name))
+    if hint is Any:
+        return Anything(name)
+    if hint is Policy:
+        return SigningPolicy(name)
+    if is_dataclass(hint) and isinstance(hint, type):
+        return Record(name, hint)
+    if isinstance(hint, type) and issubclass(hint, IntEnum):
+        return Choice(name, hint)
+    if isinstance(hint, type) and issubclass(hint, StrEnum):
+        return Word(name, hint)
+    if hint not in _PLAIN:
+        raise TypeError(f"field {name}: no encoding is known for {hint}")
+    return _PLAIN[hint](name)
+
+
+_PLAIN: Final[dict[type, Callable[[str], Field]]] = {
+    bool: Switch,
+    int: Number,
+    bytes: lambda name: Blob(name, 0, ANY_SIZE),
+    str: lambda name: Text(name, 0, ANY_SIZE),
+}
+
+
+# Functions made for a record ------------------------------------------------------------------------------------------
+
+
+def function_of(kind: type[Any], source: str, **names: Any) -> Any:
+    """A function for the records of a kind, from one expression of Python.
+
+    In ``source`` `{written}` is what is encoded for the fields of the record `self`, each followed by a comma, and
+    `{first}` the same without those that later rules have added. ``names`` are what else it speaks of.
+    """
+    form = form_of(kind)
+    if "{first}" in source:
+        first = tuple([part for part in form if part.since == 1])
+        source = source.replace("{first}", _all_written(first, "self", names))
+    return eval(source.replace("{written}", _all_written(form, "self", names)), names)
+
+
+@once
+def reader_of(kind: type[Any]) -> Callable[[Fields], Any]:
+    """Makes a record from what somebody sent. PeerFault ``malformed`` unless it has the record's form.
+
+    What no field shows by itself, the record says: its method ``check``, where it has one, is called.
+    """
+    names: dict[str, Any] = {}
+    read = function_that_makes(kind, ["fields"], [_read(part, names) for part in form_of(kind)], names)
+    return partial(_read_and_checked, read) if hasattr(kind, "check") else read
+
+
+def _read_and_checked(read: Callable[[Fields], Any], fields: Fields) -> Any:
+    record = read(fields)
+    record.check()
+    return record
+
+
+@once
+def restorer_of(kind: type[Any]) -> Callable[..., Any]:
+    """Makes a record from its encoded values, which this node has written itself."""
+    names: dict[str, Any] = {}
+    form = form_of(kind)
+    given = [f"_{at}" for at in range(len(form))]
+    values = [_restored(field, name, names) for field, name in zip(form, given, strict=True)]
+    return function_that_makes(kind, given, values, names)
+
+
+def _named(thing: Any, names: dict[str, Any]) -> str:
+    """A name by which source may speak of something."""
+    name = f"_given{len(names)}"
+    names[name] = thing
+    return name
+
+
+def _all_written(form: Form, of: str, names: dict[str, Any]) -> str:
+    """Source: what is encoded for the fields of the record ``of``, each with a comma behind it."""
+    return "".join([_written(part, f"{of}.{part.name}", names) + ", " for part in form])
+
+
+def _written(field: Field, of: str, names: dict[str, Any]) -> str:
+    """Source: what is encoded for the value ``of``; that itself where it is encoded as it is."""
+    match field:
+        # The plain number or text of a member of an enumeration, in a third of the time that int and str take.
+        case Choice():
+            return f"+{of}"
+        case Word():
+            return f"'' + {of}"
+        case Record():
+            return f"({_all_written(field.form, of, names)})"
+        case ListOf():
+            item = _written(field.item, "item", names)
+            return of if item == "item" else f"tuple([{item} for item in {of}])"
+        case Row():
+            parts = [_written(part, f"{of}[{at}]", names) for at, part in enumerate(field.form)]
+            return of if parts == [f"{of}[{at}]" for at in range(len(parts))] else f"({', '.join(parts)},)"
+    return of if type(field).encode is Field.encode else f"{_named(field.encode, names)}({of})"
+
+
+def _read(field: Field, names: dict[str, Any]) -> str:
+    """Source: the next field of ``fields``."""
+    if type(field).read is not Field.read:
+        return f"{_named(field.read, names)}(fields)"
+    method, limits = field.reading
+    return f"fields.{method}({', '.join([repr(field.name), *[f'{name}={limit}' for name, limit in limits.items()]])})"
+
+
+def _restored(field: Field, of: str, names: dict[str, Any]) -> str:
+    """Source: the value for which ``of`` is encoded; that itself where it is encoded as it is."""
+    match field:
+        case Choice() | Word():
+            return f"{_named(_Members(field.kind), names)}[{of}]"
+        case Record():
+            return f"{_named(restorer_of(field.kind), names)}(*{of})"
+        case ListOf():
+            item = _restored(field.item, "item", names)
+            return of if item == "item" else f"tuple([{item} for item in {of}])"
+        case Row():
+            parts = [_restored(part, f"{of}[{at}]", names) for at, part in enumerate(field.form)]
+            return of if parts == [f"{of}[{at}]" for at in range(len(parts))] else f"({', '.join(parts)},)"
+        case Maybe():
+            return f"(None if {of} is None else {_restored(field.item, of, names)})"
+        case SigningPolicy():
+            return f"{_named(Policy, names)}(*{of})"
+        case Weight():
+            return f"int({of})"
+    return of
+
+
+class _Members(dict[Any, Enum]):
+    """The members of an enumeration by their values, which is four times as fast as to ask the enumeration."""
+
+    def __init__(self, kind: type[Enum]) -> None:
+        super().__init__({member.value: member for member in kind})
+        self.kind = kind
+
+    def __missing__(self, value: Any) -> Enum:
+        raise AssertionError(f"the state is broken: {value!r} is no {self.kind.__name__}")
+
+
+@once
+def _methods_of(kind: type[Formed]) -> Mapping[str, Any]:
+    return kind.methods()
+
+
+def _method_of(name: str, kind: type[Formed]) -> Any:
+    return _methods_of(kind)[name]
+
+
+class Formed:
+    """Base of frozen slotted dataclasses whose ``form`` gives them functions of their own."""
+
+    __slots__ = ()
+    form: ClassVar[Form]
+
+    def __init_subclass__(cls) -> None:
+        # ``dataclass(slots=True)`` makes each class twice. The second one has its fields, and is the one that stays.
+        if "__dataclass_fields__" not in vars(cls):
+            return
+        if "form" not in vars(cls):
+            defer(cls, "form", form_of)
+        # A process uses few of its classes, so each gets its methods at their first use.
+        for name in cls._made_names():
+            defer(cls, name, partial(_method_of, name))
+
+    @classmethod
+    def _made_names(cls) -> Iterable[str]:
+        """The names in ``methods``. A family that knows them beforehand spares the import that work."""
+        return _methods_of(cls).keys()
+
+    @classmethod
+    def methods(cls) -> Mapping[str, Any]:
+        """What a family makes for each of its classes, once: methods by name."""
+        return {}
+
+
+@dataclass(frozen=True, slots=True)
+class Operation(Formed):
+    """Base of the operations. ``code`` is the first field of the encoded array, ``form`` says the others.
+
+    ``rules_version`` is the first version of the rules that has the operation, ``grown`` the one that gave it its
+    present form.
+    """
+
+    code: ClassVar[int]
+    rules_version: ClassVar[int] = 1
+    grown: ClassVar[int]
+
+    @classmethod
+    def _made_names(cls) -> Iterable[str]:
+        return ("values", "read", "complete", "grown") if hasattr(cls, "code") else ()
+
+    @classmethod
+    def methods(cls) -> Mapping[str, Any]:
+        if not hasattr(cls, "code"):
+            return {}
+        write = function_of(cls, "lambda self: (_code, {written})", _code=cls.code)
+        said = {"values": write, "read": staticmethod(reader_of(cls)), "complete": staticmethod(Operation.complete)}
+        added = added_values(cls)
+        if added:
+            size = 1 + len(cls.form)
+            said["values"] = lambda self: _without(write(self), added)
+            said["complete"] = staticmethod(lambda values: _completed(values, added, size, operation_name(cls)))
+        return {**said, "grown": grown_since(cls)}
+
+    def values(self) -> tuple[Value, ...]:
+        """The array that is encoded."""
+        return (self.code, *values_of(self.form, self))
+
+    @staticmethod
+    def complete(values: tuple[Value, ...]) -> tuple[Value, ...]:
+        """An encoded array with the fields that it leaves out."""
+        return values
+
+    def needed_rules(self) -> int:
+        """The rules version that a block needs to hold this operation."""
+        if self.grown == self.rules_version:
+            return self.rules_version
+        added = any(getattr(self, field.name) for field in self.form if field.since > self.rules_version)
+        longer = any(
+            _length(getattr(self, field.name)) > field.first_most
+            for field in self.form
+            if isinstance(field, Text | ListOf) and field.first_most
+        )
+        return self.grown if added or longer else self.rules_version
+
+    @classmethod
+    def read(cls, fields: Fields) -> Self:
+        """From the fields after the code. PeerFault ``malformed`` unless they have the operation's form."""
+        return cls(*read_fields(cls.form, fields))
+
+
+def _length(value: str | tuple[Any, ...]) -> int:
+    """What the limits of a text or a list count: bytes, or items."""
+    return len(value.encode() if isinstance(value, str) else value)
+
+
+def grown_since(kind: type[Operation]) -> int:
+    """The rules version that an operation in its present form needs."""
+    added = [max(field.since, field.more_since if isinstance(field, Text | ListOf) else 1) for field in form_of(kind)]
+    return max([kind.rules_version, *added])
+
+
+def first_form_of(kind: type[Operation]) -> tuple[Shape, ...]:
+    """What the cores check of an operation that needs no later rules than those that it came with."""
+    return tuple([field.first_shape for field in form_of(kind) if field.since <= kind.rules_version])
+
+
+def added_values(kind: type[Operation]) -> tuple[Value, ...]:
+    """What stands for the defaults of the fields that later rules have added, in their order."""
+    defaults = {one.name: one.default for one in fields(kind)}
+    return tuple([field.encode(defaults[field.name]) for field in form_of(kind) if field.since > kind.rules_version])
+
+
+def _without(values: tuple[Value, ...], added: tuple[Value, ...]) -> tuple[Value, ...]:
+    """Without the fields that were added, where all have their defaults."""
+    return values[: -len(added)] if values[-len(added) :] == added else values
+
+
+def _completed(values: tuple[Value, ...], added: tuple[Value, ...], size: int, what: str) -> tuple[Value, ...]:
+    """With the fields that were added. PeerFault where they stand there, though they say nothing."""
+    if len(values) == size - len(added):
+        return (*values, *added)
+    if len(values) == size and values[-len(added) :] == added:
+        raise PeerFault(f"{what} is not written in the first form that holds it", code="malformed")
+    return values
+
+
+def operation_name(kind: type[Operation]) -> str:
+    """The name of an operation in texts, such as ``set_hold``."""
+    return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", kind.__name__).lower()

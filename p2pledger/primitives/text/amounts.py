@@ -1,0 +1,87 @@
+"""Amounts of an asset as people write them: whole units with decimals. The ledger counts smallest units.
+
+A point stands before the decimals; commas, spaces and apostrophes may part thousands. ``150 units`` are smallest units,
+whatever the asset. What may mean two amounts, such as 1,5 or 1.000, is refused.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.typed_text import Say, narrow, plain_number, silent
+
+__all__ = ["amount_text", "smallest_units", "units_of", "units_or_amount"]
+
+_MOST_UNITS: Final = 2**64 - 1
+_UNITS: Final = re.compile(r"(.*\d) ?units?", re.IGNORECASE)
+
+
+def units_of(text: str, decimals: int, asset: str) -> int:
+    """A decimal number as a count of smallest units. InvalidInput if it has more decimals than the asset."""
+    if found := _UNITS.fullmatch(narrow(text)):
+        return smallest_units(found[1])
+    whole, _, fraction = _number(text).partition(".")
+    if len(fraction) > decimals:
+        if len(fraction) == 3 and whole != "0":
+            why = f"{asset} has {decimals} decimals, {text} has 3; or does the point part thousands?"
+            meant = (f"{whole}.{fraction[:decimals]}", f"{whole}{fraction}.{'0' * decimals}")
+            hint = f"Write {' or '.join(each.rstrip('.') for each in meant)}"
+            raise InvalidInput(f"{text!r} may mean two amounts", why=why, hint=hint, code="bad_amount")
+        if fraction[decimals:].strip("0"):
+            raise InvalidInput(f"{asset} has {decimals} decimals, {text} has {len(fraction)}", code="bad_amount")
+    return _counted(whole + fraction[:decimals].ljust(decimals, "0"), text)
+
+
+def smallest_units(text: str) -> int:
+    """A count of smallest units. InvalidInput for what is no whole number."""
+    whole, _, fraction = _number(text).partition(".")
+    if fraction:
+        why = "it counts in smallest units, of which there are no parts"
+        hint = "1.50 of money with two decimals are 150 units"
+        raise InvalidInput(f"{text!r} is not an amount here", why=why, hint=hint, code="bad_amount")
+    return _counted(whole, text)
+
+
+def units_or_amount(given: str | int, decimals: int, asset: str, say: Say = silent) -> int:
+    """An amount of a field that took smallest units before it took amounts: a whole number still counts these.
+
+    ``say`` hears what such a number was taken for where the asset has decimals, as few people know.
+    """
+    if isinstance(given, str) and not re.fullmatch(r"[\d,' ]+", narrow(given), re.ASCII):
+        return units_of(given, decimals, asset)
+    units = smallest_units(given) if isinstance(given, str) else given
+    if decimals and units > 0:
+        taken = f"{given} was taken as {amount_text(units, decimals)} {asset}, counted in smallest units"
+        say(f"{taken}; for {given} {asset} write {given}.{'0' * decimals}")
+    return units
+
+
+def _number(text: str) -> str:
+    """The number without what parts thousands. InvalidInput for what is no amount."""
+    try:
+        number = plain_number(text)
+    except ValueError:
+        hint = "For example 100 or 1050.25"
+        if re.fullmatch(r"[\d. ]+,\d*", narrow(text), re.ASCII):
+            hint = "Write a point before the decimals, as in 1050.25; a comma parts thousands"
+        raise InvalidInput(f"{text!r} is not an amount", hint=hint, code="bad_amount") from None
+    if number.startswith("-"):
+        raise InvalidInput(f"{text} is not an amount: amounts are positive", code="bad_amount")
+    return number
+
+
+def _counted(digits: str, text: str) -> int:
+    digits = digits.lstrip("0") or "0"
+    if len(digits) > len(str(_MOST_UNITS)) or (units := int(digits)) > _MOST_UNITS:
+        raise InvalidInput(f"{text} is more than 64 bits can hold", code="bad_amount")
+    return units
+
+
+def amount_text(units: int, decimals: int) -> str:
+    """A count of smallest units as people write it."""
+    if not decimals:
+        return f"{units:,}"
+    whole, fraction = divmod(units, 10**decimals)
+    return f"{whole:,}.{fraction:0{decimals}d}"

@@ -1,0 +1,94 @@
+"""Answers as people and notebooks see them: bytes as names or digits, records as tables.
+
+Others have written names, references and reasons. Here they stay text: nothing in them is markup, and nothing turns or
+breaks a line.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import fields, is_dataclass
+from html import escape
+from typing import Any, Final
+
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import day_text, time_text
+
+__all__ = ["html_of", "html_table", "plain_of", "visible"]
+
+_DECIMALS: Final = "decimals"
+"""How the names of such fields end: they are those of the amounts behind them, and not shown."""
+_COUNTS: Final = frozenset({"holders"})
+"""Numbers that are no amounts, in records that have some."""
+
+
+def plain_of(item: Any) -> Any:
+    """A record as JSON wants it: fields by name, bytes in hexadecimal, assets by their names."""
+    if is_dataclass(item):
+        return {field.name: plain_of(getattr(item, field.name)) for field in fields(item)}
+    if isinstance(item, Mapping):
+        return {name: plain_of(value) for name, value in item.items()}
+    if isinstance(item, tuple):
+        return [plain_of(entry) for entry in item]
+    if isinstance(item, bytes):
+        if len(item) == 16:
+            return asset_text(item)
+        name = item.rstrip(b"\0")
+        return name.decode() if len(item) in (4, 12) and (name.isalnum() or not name) else item.hex()
+    return item
+
+
+def html_of(item: Any) -> str:
+    """A record as a table of its fields; a list of records as one with a line for each; all else as text.
+
+    Amounts are in units of their asset wherever a record says the decimals of this before them.
+    """
+    return _html(plain_of(item), "", None)
+
+
+def html_table(rows: Iterable[Sequence[str]]) -> str:
+    """Rows of texts, each with a title first."""
+    return _table(
+        [f"<th>{_text(title)}</th>{''.join(f'<td>{_text(cell)}</td>' for cell in cells)}" for title, *cells in rows]
+    )
+
+
+def _html(plain: Any, name: str, decimals: int | None) -> str:
+    """``name``: of the field, which says what a number is. ``decimals``: of the record around it."""
+    if isinstance(plain, Mapping):
+        return _table([f"<th>{_text(field)}</th><td>{cell}</td>" for field, cell in _cells(plain, decimals)])
+    if isinstance(plain, list) and plain and isinstance(plain[0], Mapping):
+        head = "".join(f"<th>{_text(field)}</th>" for field in plain[0] if not field.endswith(_DECIMALS))
+        lines = ["".join(f"<td>{cell}</td>" for _, cell in _cells(line, decimals)) for line in plain]
+        return _table([head, *lines])
+    if isinstance(plain, list):
+        return "<br>".join(_html(one, name, decimals) for one in plain)
+    if type(plain) is int:
+        if name.endswith(("_ms", "day")):
+            return "" if not plain else time_text(plain) if name.endswith("_ms") else day_text(plain)
+        return amount_text(plain, 0 if name in _COUNTS else decimals or 0)
+    return _text(str(plain))
+
+
+def _cells(record: Mapping[str, Any], decimals: int | None) -> list[tuple[str, str]]:
+    cells = []
+    for field, value in record.items():
+        if field.endswith(_DECIMALS):
+            decimals = value
+        else:
+            cells.append((field, _html(value, field, decimals)))
+    return cells
+
+
+def _table(lines: Iterable[str]) -> str:
+    return f"<table>{''.join(f'<tr>{line}</tr>' for line in lines)}</table>"
+
+
+def _text(text: str) -> str:
+    return escape(visible(text))
+
+
+def visible(text: str) -> str:
+    """The text with what nobody sees written out: line ends, and marks that turn the direction of writing."""
+    return text if text.isprintable() else "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)

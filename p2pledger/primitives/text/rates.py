@@ -1,0 +1,41 @@
+"""Rates of interest as people write them, such as ``3.125%`` or ``-0.2%``, in plain integers.
+
+A rate counts billionths, so that 1% is 10,000,000. Operations have no negative numbers: what is encoded is the rate
+plus ``NO_RATE``.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from p2pledger.primitives.text.typed_text import Say, narrow, silent
+
+__all__ = ["BILLION", "NO_RATE", "rate_text", "read_rate"]
+
+BILLION: Final = 1_000_000_000
+NO_RATE: Final = 10 * BILLION
+"""How a rate of 0% is encoded."""
+_PERCENT: Final = BILLION // 100
+_RATE: Final = re.compile(r"([+-]?)(\d{1,4})(?:\.(\d{1,7})0*)? ?%", re.ASCII)
+
+
+def read_rate(given: str | int, say: Say = silent) -> int:
+    """A rate as it is encoded. ValueError for what is none; a number is what the ledger stores."""
+    if isinstance(given, int):
+        say(f"{given} was taken as {rate_text(given)}, counted in billionths plus {NO_RATE:,}")
+        return given
+    found = _RATE.fullmatch(narrow(given))
+    if found is None:
+        raise ValueError("a rate has a point before its decimals, at most seven of them, and ends in %")
+    rate = int(found[2]) * _PERCENT + int((found[3] or "").ljust(7, "0"))
+    if rate > NO_RATE:
+        raise ValueError("a rate is between -1000% and 1000%")
+    return NO_RATE + (-rate if found[1] == "-" else rate)
+
+
+def rate_text(encoded: int) -> str:
+    """A rate such as ``-0.2%``."""
+    whole, fraction = divmod(abs(encoded - NO_RATE), _PERCENT)
+    decimals = f".{fraction:07}".rstrip("0").rstrip(".")
+    return f"{'-' if encoded < NO_RATE else ''}{whole}{decimals}%"

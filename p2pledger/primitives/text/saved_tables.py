@@ -1,0 +1,176 @@
+"""Tables that people save as text, from whatever spreadsheet or program, read by the names of their columns.
+
+Cells are parted by commas, semicolons, tabs or bars, with quotes or without. The header is the first line that names
+all columns that are asked for, in any order, letter case and spacing. What stands above it, such as a title, is no part
+of the table; nor are other columns, and empty rows. A row that ends early, or goes on behind the last column, is
+refused with its line: its cells may stand under the wrong names.
+
+Numbers come out plain: ``1,050.25`` as ``1050.25``, ``871.0`` as ``871``. Whether a file has a point or a comma before
+its decimals is asked of all its numbers, as 11,885 alone may mean two things; where they do not say, it is refused.
+"""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.typed_text import narrow, plain_number
+
+__all__ = ["Line", "Table"]
+
+_SEPARATORS: Final = (",", ";", "\t", "|")
+_FURTHEST_HEADER: Final = 50
+"""Lines in which the header is looked for."""
+_POINT_OR_COMMA: Final = "Save it with a point before the decimals, as in 11.885"
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """One row. ``number`` counts the lines of the file from 1; ``cells`` are by the names that were asked for."""
+
+    number: int
+    cells: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """A table in ``text``, of the file ``where``. Errors are an InvalidInput that says ``wrong`` and names the line.
+
+    ``columns``: all that are needed; ``decimals`` and ``wholes`` are those among them that hold numbers.
+    """
+
+    text: str
+    where: str
+    columns: Sequence[str]
+    decimals: Sequence[str] = ()
+    wholes: Sequence[str] = ()
+    wrong: str = "this is not a row of the table"
+    code: str = "bad_table"
+
+    def __iter__(self) -> Iterator[Line]:
+        """The rows, one at a time. InvalidInput for the first that is none."""
+        header, separator, places, width = self._layout()
+        point = self._point(header, separator, places)
+        for number, row in self._rows(header, separator):
+            if len(row) <= max(places.values()):
+                raise self.fault(number, "it ends early")
+            if any(cell.strip() for cell in row[width:]):
+                raise self.fault(number, "it has more cells than the header has names", _POINT_OR_COMMA)
+            cells = {name: row[place].strip() for name, place in places.items()}
+            for name in (*self.decimals, *self.wholes):
+                cells[name] = self._number(number, name, cells[name], point)
+            yield Line(number, cells)
+
+    def fault(self, number: int, why: str, hint: str = "") -> InvalidInput:
+        """The error about a line."""
+        return InvalidInput(self.wrong, where=f"{self.where}, line {number}", why=why, hint=hint, code=self.code)
+
+    def _layout(self) -> tuple[int, str, dict[str, int], int]:
+        """The line of the header, what parts the cells, the place of each column, and the number of all."""
+        wanted = {_folded(name): name for name in self.columns}
+        nearest: tuple[int, int, list[str]] = (0, 1, list(self.columns))
+        for number, line in enumerate(_lines(self.text), start=1):
+            if number > _FURTHEST_HEADER:
+                break
+            for separator in _SEPARATORS:
+                names = [_folded(cell) for cell in _cells(line, separator)]
+                places = {name: names.index(folded) for folded, name in wanted.items() if folded in names}
+                if len(places) == len(wanted):
+                    for folded, name in wanted.items():
+                        if names.count(folded) > 1:
+                            raise self.fault(number, f"column {name} stands there twice")
+                    return number, separator, places, len(names)
+                if len(places) > nearest[0]:
+                    nearest = len(places), number, [name for name in self.columns if name not in places]
+        found, number, missing = nearest
+        why = f"column {missing[0]} is missing" if found else "no line names the columns"
+        raise self.fault(number, why, f"The header names {', '.join(self.columns)}")
+
+    def _rows(self, header: int, separator: str) -> Iterator[tuple[int, list[str]]]:
+        """The rows below the header that have something in them, each with its line."""
+        lines = _lines(self.text)
+        for _ in range(header):
+            next(lines)
+        reader = csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
+        while True:
+            begins = header + reader.line_num + 1
+            try:
+                row = next(reader)
+            except StopIteration:
+                return
+            except csv.Error as error:
+                raise self.fault(begins, str(error)) from None
+            if any(cell.strip() for cell in row):
+                yield begins, row
+
+    # --- numbers ------------------------------------------------------------------------------------------------------
+
+    def _number(self, line: int, name: str, cell: str, point: str) -> str:
+        if not cell:
+            raise self.fault(line, f"column {name} is empty")
+        if scientific := re.fullmatch(r"(\d)[.,]?(\d*)E\+?(\d{1,2})", cell, re.IGNORECASE):
+            first, others, power = scientific[1], scientific[2], int(scientific[3])
+            if name in self.wholes and len(others) >= power and not others[power:].strip("0"):
+                return first + others[:power]  # all of its digits are there
+            raise self.fault(line, f"{name} is {cell}, rounded by a spreadsheet", "Format the column as a number")
+        try:
+            whole, _, fraction = plain_number(cell, point).partition(".")
+        except ValueError:
+            raise self.fault(line, f"{name} is {cell!r}, which is no number") from None
+        fraction = fraction.rstrip("0")
+        if name in self.wholes and fraction:
+            raise self.fault(line, f"{name} is {cell!r}, which is no whole number")
+        return f"{whole}{'.' if fraction else ''}{fraction}"
+
+    def _point(self, header: int, separator: str, places: Mapping[str, int]) -> str:
+        """The mark before the decimals of this file."""
+        if not re.search(r'"[^",\n]*\d,\d|\.000' if separator == "," else r"\d,\d|\.000", self.text):
+            return "."  # nothing that could be meant otherwise: most files are not read twice
+        seen: dict[str, tuple[int, str]] = {}
+        doubt: tuple[int, str] | None = None
+        for number, row in self._rows(header, separator):
+            for name in (*self.decimals, *self.wholes):
+                cell = row[places[name]].strip() if places[name] < len(row) else ""
+                points = [point for point in ".," if _fits(cell, point, is_whole=name in self.wholes)]
+                if len(points) == 1:
+                    seen.setdefault(points[0], (number, cell))
+                elif points and re.search("[.,]" if name in self.wholes else ",", cell):
+                    doubt = doubt or (number, cell)
+        if len(seen) == 2:
+            (line, cell), (other_line, other) = sorted(seen.values())
+            why = f"{other} has another mark before its decimals than {cell} in line {line}"
+            raise self.fault(other_line, why, _POINT_OR_COMMA)
+        if doubt is not None and not seen:
+            raise self.fault(doubt[0], f"{doubt[1]} may be a decimal number or thousands", _POINT_OR_COMMA)
+        return next(iter(seen), ".")
+
+
+def _fits(cell: str, point: str, *, is_whole: bool) -> bool:
+    """Whether a cell is a number with this mark before its decimals."""
+    try:
+        number = plain_number(cell, point)
+    except ValueError:
+        return False
+    return not is_whole or not number.partition(".")[2].strip("0")
+
+
+def _folded(name: str) -> str:
+    """A column's name without what people change: letter case, spaces, dashes."""
+    return "".join(letter for letter in narrow(name).casefold() if letter.isalnum())
+
+
+def _cells(line: str, separator: str) -> list[str]:
+    """The cells of a line by itself; none where it is no row."""
+    try:
+        return next(csv.reader([line], delimiter=separator, skipinitialspace=True), [])
+    except csv.Error:
+        return []
+
+
+def _lines(text: str) -> Iterator[str]:
+    """The lines with their ends, one at a time: a tape has many."""
+    return (found[0] for found in re.finditer(r"[^\n]*\n|[^\n]+", text))

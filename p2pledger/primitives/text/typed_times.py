@@ -1,0 +1,154 @@
+"""Days, moments, times of day, weekdays and offsets from UTC as people type them.
+
+Each function takes a text, or a number that a program gives, and a listener. What can mean one thing only is taken.
+What may mean two things is refused, by a ValueError that names them. Numbers are how the ledger stores these values;
+few people know how it counts, so whoever types one is told through ``say`` what it was taken for:
+
+    read_day            2026-03-02, 2026/3/2, 20260302                 days since 1970-01-01
+    read_time           2026-03-02T10:00+08:00, 2026-03-02 02:00 UTC   milliseconds since 1970-01-01 UTC
+    read_time_of_day    09:00                                          minutes since midnight
+    read_weekday        sat, Saturday                                  0 = Monday
+    read_utc_offset     +08:00, +0800, +8, UTC+8, UTC                  minutes, plus 1440
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from p2pledger.primitives.text.dates import (
+    NO_OFFSET,
+    WEEKDAYS,
+    day_of_text,
+    day_text,
+    offset_text,
+    time_of_day_text,
+    time_of_text,
+    time_text,
+)
+from p2pledger.primitives.text.typed_text import Say, narrow, silent
+
+__all__ = ["read_day", "read_time", "read_time_of_day", "read_utc_offset", "read_weekday"]
+
+_YEAR_FIRST: Final = re.compile(r"(\d{4})([-/.])(\d{1,2})\2(\d{1,2})|(\d{4})年(\d{1,2})月(\d{1,2})日", re.ASCII)
+_YEAR_LAST: Final = re.compile(r"(\d{1,2})[-/.](\d{1,2})[-/.](\d{4})", re.ASCII)
+_MOMENT: Final = re.compile(r"([^T ]+?)(?:T| +)(\d{1,2}:[\d:.]+) ?(.*)", re.ASCII | re.IGNORECASE)
+_OFFSET: Final = re.compile(r"([+-])(?:(\d{1,2})(?::(\d{2}))?|(\d{2})(\d{2}))", re.ASCII)
+_TIME_OF_DAY: Final = re.compile(r"(\d{1,2}):(\d{2})(?::00(?:\.0+)?)?", re.ASCII)
+_DAY_NAMES: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_FURTHEST_WEST: Final = NO_OFFSET - 720
+"""UTC-12:00: no place is further behind."""
+_FURTHEST_EAST: Final = 840
+"""Minutes of UTC+14:00: no place is further ahead."""
+_YEAR_2001_MS: Final = 10**12
+"""From here on, to the year 2286, milliseconds have 13 digits; seconds have 10."""
+
+
+def _read(given: str | int) -> tuple[str, int | None]:
+    """What was given as a narrow text, and the number that it is, if it is one."""
+    text = narrow(str(given))
+    return text, int(text) if re.fullmatch(r"[0-9]{1,20}", text) else None
+
+
+def read_day(given: str | int, say: Say = silent) -> int:
+    """Days since 1970-01-01."""
+    text, number = _read(given)
+    if number is not None:
+        if re.fullmatch(r"(19|20)\d{6}", text):
+            return day_of_text(f"{text[:4]}-{text[4:6]}-{text[6:]}")
+        say(f"{text} was taken as {day_text(number)}, counted from 1970-01-01")
+        return number
+    if found := _YEAR_FIRST.fullmatch(text):
+        year, _, month, day = found.groups()[:4] if found[1] else (found[5], "", found[6], found[7])
+        return day_of_text(f"{year}-{int(month):02}-{int(day):02}")
+    if found := _YEAR_LAST.fullmatch(text):
+        one, other, year = int(found[1]), int(found[2]), found[3]
+        meant = dict.fromkeys(
+            f"{year}-{month:02}-{day:02}" for month, day in ((other, one), (one, other)) if month < 13
+        )
+        raise ValueError(f"{text} may mean {' or '.join(meant) or 'several days'}: write the year first")
+    return day_of_text(text)
+
+
+def read_time(given: str | int, say: Say = silent) -> int:
+    """Milliseconds since 1970-01-01 UTC; 0 is no time at all."""
+    text, number = _read(given)
+    if number is not None:
+        if 0 < number < _YEAR_2001_MS:
+            say(f"{text} was taken as {time_text(number)}, counted in milliseconds from 1970-01-01")
+        return number
+    found = _MOMENT.fullmatch(text)
+    if found is None:
+        raise ValueError(f"{text} has no time of day, or is no time")
+    day, clock, zone = found.groups()
+    if not zone:
+        raise ValueError(f"{text} lacks its offset from UTC, without which it is the time of no place")
+    hours, _, rest = clock.partition(":")
+    offset = offset_text(_offset(zone))
+    return time_of_text(f"{day_text(read_day(day))}T{int(hours):02}:{rest}{offset}")
+
+
+def read_time_of_day(given: str | int, say: Say = silent) -> int:
+    """Minutes since midnight; 24:00 is the end of the day."""
+    text, number = _read(given)
+    if number is not None:
+        if text[0] == "0" and len(text) > 1:
+            raise ValueError(f"{text} may be a time or a number of minutes: write it with a colon")
+        if number > 1_440:
+            raise ValueError(f"{text} is more than the minutes of a day")
+        say(f"{text} was taken as {time_of_day_text(number)}, counted in minutes from midnight")
+        return number
+    found = _TIME_OF_DAY.fullmatch(text)
+    if found is None:
+        raise ValueError(f"{text} is no time of day")
+    hours, minutes = int(found[1]), int(found[2])
+    if minutes > 59 or hours * 60 + minutes > 1_440:
+        raise ValueError(f"{text} is no time of day")
+    return hours * 60 + minutes
+
+
+def read_weekday(given: str | int, say: Say = silent) -> int:
+    """0 = Monday."""
+    text, number = _read(given)
+    if number is not None:
+        if number > 6:
+            raise ValueError(f"{text} is no weekday")
+        say(f"{text} was taken as {_DAY_NAMES[number].title()}, since 0 is Monday here")
+        return number
+    name = text.lower().removesuffix(".")
+    for weekday, names in enumerate(zip(WEEKDAYS, _DAY_NAMES, strict=True)):
+        if name in names:
+            return weekday
+    raise ValueError(f"{text} is no weekday")
+
+
+def read_utc_offset(given: str | int, say: Say = silent) -> int:
+    """Minutes from UTC, plus 1440.
+
+    A number is what the ledger stores, 1920 for +08:00. One below 720 would be more than twelve hours behind UTC, where
+    no market is; whoever gives 480 means minutes from UTC.
+    """
+    text, number = _read(given)
+    if number is None:
+        return _offset(text)
+    if number < _FURTHEST_WEST:
+        say(f"{text} was taken as {offset_text(number + NO_OFFSET)}, counted in minutes from UTC")
+        return number + NO_OFFSET
+    if number > 2 * NO_OFFSET:
+        raise ValueError(f"{text} is no offset from UTC")
+    other = f"; write {offset_text(number + NO_OFFSET)} if you mean that" if number <= _FURTHEST_EAST else ""
+    say(f"{text} was taken as {offset_text(number)}, counted in minutes from UTC plus 1440{other}")
+    return number
+
+
+def _offset(text: str) -> int:
+    text = re.sub(r"^(utc|gmt)(?=[+-]|$) ?", "", text, flags=re.IGNORECASE) if text.upper() != "Z" else ""
+    if not text:
+        return NO_OFFSET
+    found = _OFFSET.fullmatch(text)
+    if found is None:
+        raise ValueError(f"{text} is no offset from UTC")
+    minutes = int(found[2] or found[4]) * 60 + int(found[3] or found[5] or 0)
+    if int(found[3] or found[5] or 0) > 59 or minutes > NO_OFFSET:
+        raise ValueError(f"{text} is no offset from UTC")
+    return NO_OFFSET + (-minutes if found[1] == "-" else minutes)
