@@ -1,4 +1,4 @@
-"""Pre-trade checks at one node of a cluster, while trades on credit settle (docs/performance.md)."""
+"""Pre-trade checks at one node of a cluster, while trades on credit settle (docs/operating/performance.md)."""
 
 from __future__ import annotations
 

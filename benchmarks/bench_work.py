@@ -1,4 +1,4 @@
-"""What each operation costs in the rules in Python, beside the work that it is charged (docs/capacity.md).
+"""What each operation costs in the rules in Python, beside the work that it is charged (docs/operating/capacity.md).
 
     python benchmarks/bench_work.py [--steps 3000]
 

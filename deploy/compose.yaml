@@ -1,4 +1,4 @@
-# One institution's node. docs/operators.md says how to set it up.
+# One institution's node. docs/operating/running-a-network.md says how to set it up.
 name: p2pledger
 
 services:

@@ -798,7 +798,7 @@ def validate(data, network_id, limits):
 
 
 def encode_batch(network_id, maker, epoch, sequence, transactions):
-    """The unsigned batch of section 5 around the bytes of signed transactions, which are not checked here."""
+    """The unsigned batch of the protocol around the bytes of signed transactions, which are not checked here."""
     cdef list items = as_bytes_list(transactions, "transactions")
     if not items:
         raise ValueError("transactions must not be empty")
@@ -1421,7 +1421,7 @@ cdef class Branch(_State):
             finally:
                 PyBuffer_Release(&view)
             if status == P2L_WRONG_TABLES:
-                raise ValueError("the state lacks tables of section 7, or they have keys of other widths")
+                raise ValueError("the state lacks tables of the protocol, or they have keys of other widths")
             self.finish(status)
             self._fees_taken += collected
             self._dealings_written = copied(written.rows, written.size) if written.size else b""

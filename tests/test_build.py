@@ -129,7 +129,7 @@ def test_from_a_wheel_the_examples_have_types_and_the_first_one_runs(tmp_path: P
     assert ("compiled core" in run(python, "-m", "p2pledger", "version")) == core.compiled
     assert_first_example_runs(python)
 
-    programs = [*examples("README.md"), *examples("docs/python.md")]
+    programs = [*examples("README.md"), *examples("docs/reference/python.md")]
     assert len(programs) >= 5
     for number, program in enumerate(programs):
         (tmp_path / f"example_{number}.py").write_text(program, encoding="utf-8")
@@ -149,7 +149,7 @@ def test_from_a_git_url_the_first_example_runs_too(tmp_path: Path) -> None:
 
 
 def assert_first_example_runs(python: Path) -> None:
-    program, *_ = examples("docs/python.md")
+    program, *_ = examples("docs/reference/python.md")
     assert len(program.splitlines()) <= 10
     seller, buyer = run(python, "-c", program).splitlines()
     assert (seller.split()[0], "Decimal('999950')" in seller) == ("broker-1", True)

@@ -50,7 +50,7 @@ import pytest
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 PACKAGE = REPOSITORY / "p2pledger"
-ARCHITECTURE = REPOSITORY / "docs" / "architecture.md"
+ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 
 # Floor -> what it may import of this package, besides itself. A dotted name opens one module of a floor.
 MAP: dict[str, frozenset[str]] = {

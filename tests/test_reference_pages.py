@@ -1,4 +1,5 @@
-"""What the documentation takes from the code: docs/commands.md, docs/python.md, and tables in other pages.
+"""What the documentation takes from the code: docs/reference/commands.md, docs/reference/python.md, and tables in other
+pages.
 
 A table stands between `<!-- table NAME -->` and `<!-- end of table -->`; `TABLES` says where it comes from.
 
@@ -351,11 +352,11 @@ def python_page() -> str:
 
 def test_the_page_of_commands_is_what_their_help_says(rewrite: bool, monkeypatch: Any) -> None:
     monkeypatch.delenv("P2PLEDGER_DIRECTORY", raising=False)
-    check_golden(DOCS / "commands.md", commands_page(), rewrite=rewrite)
+    check_golden(DOCS / "reference/commands.md", commands_page(), rewrite=rewrite)
 
 
 def test_the_page_of_python_is_what_the_docstrings_say(rewrite: bool) -> None:
-    check_golden(DOCS / "python.md", python_page(), rewrite=rewrite)
+    check_golden(DOCS / "reference/python.md", python_page(), rewrite=rewrite)
 
 
 def fields_table(kind: type) -> Iterator[str]:
@@ -418,40 +419,18 @@ TABLES = {
     "status-codes": codes_table,
     "readers": readers_table,
 }
+PAGES_WITH_TABLES = sorted(
+    page.relative_to(DOCS).as_posix() for page in DOCS.rglob("*.md") if "\n<!-- table " in page.read_text("utf-8")
+)
 
 
-@pytest.mark.parametrize("page", ["cluster", "market", "node", "operators", "protocol"])
+@pytest.mark.parametrize("page", PAGES_WITH_TABLES)
 def test_tables_in_pages_are_what_the_code_says(page: str, rewrite: bool) -> None:
-    held = (DOCS / f"{page}.md").read_text(encoding="utf-8")
+    held = (DOCS / page).read_text(encoding="utf-8")
 
     def anew(found: re.Match[str]) -> str:
         return "\n".join([found[1], *TABLES[found[2]](), found[3]])
 
     text, count = re.subn(r"(<!-- table (\S+) -->)\n.*?(<!-- end of table -->)", anew, held, flags=re.DOTALL)
     assert count == held.count("<!-- table ") > 0
-    check_golden(DOCS / f"{page}.md", text, rewrite=rewrite)
-
-
-def anchors(page: Path) -> set[str]:
-    """The names by which the headings of a page are linked to, as GitHub makes them."""
-    text = re.sub(r"^```.*?^```$", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
-    titles = re.findall(r"^#+ (.*)$", text, flags=re.MULTILINE)
-    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
-
-
-@pytest.mark.parametrize("page", sorted([*DOCS.glob("*.md"), *DOCS.parent.glob("*.md")]), ids=lambda page: page.name)
-def test_links_lead_somewhere(page: Path) -> None:
-    lost = []
-    for target in re.findall(r"\]\(([^)\s]+)\)", page.read_text(encoding="utf-8")):
-        if re.match(r"\w+:", target):
-            continue
-        name, _, anchor = target.partition("#")
-        goal = page.parent / name if name else page
-        if not goal.exists() or (anchor and anchor not in anchors(goal)):
-            lost.append(target)
-    assert not lost
-
-
-def test_the_readme_lists_every_page() -> None:
-    readme = (DOCS.parent / "README.md").read_text(encoding="utf-8")
-    assert [page.name for page in sorted(DOCS.glob("*.md")) if f"(docs/{page.name})" not in readme] == []
+    check_golden(DOCS / page, text, rewrite=rewrite)

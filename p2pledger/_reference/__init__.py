@@ -2,8 +2,9 @@
 
 What it holds: hashing of many messages, the Merkle trees of RFC 9162, the canonical scan of batches, the state
 tree with its proofs, the execution of plain transactions, and Ed25519 under ZIP 215. `_core.pyx` has the same
-names over C; `core.py` chooses. Everything here follows docs/protocol.md, section by section, as straight as
-plain Python can say it, and takes no shortcut: where the two implementations disagree, this one is read first.
+names over C; `core.py` chooses. Everything here follows docs/reference/protocol/README.md, page by page, as
+straight as plain Python can say it, and takes no shortcut: where the two implementations disagree, this one is read
+first.
 
 What it never does: read a clock, roll a die, open a file, or keep a global that changes a result.
 

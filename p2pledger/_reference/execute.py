@@ -1,4 +1,4 @@
-"""Execution of plain transactions (docs/protocol.md, section 4.1; native/execute.c)."""
+"""Execution of plain transactions (docs/reference/protocol/transactions.md; native/execute.c)."""
 
 from bisect import bisect_left
 
@@ -7,7 +7,7 @@ from p2pledger._reference.scan import Row, bulk_operations
 from p2pledger._reference.tree import Tables
 from p2pledger._reference.values import UINT64_MAX, WHOLE_TRANSACTION, MalformedBytes
 
-# The tables of section 7 that plain transactions touch.
+# The state tables that plain transactions touch.
 TABLE_ACCOUNTS = 1
 TABLE_ASSETS = 2
 TABLE_HOLDINGS = 3
@@ -15,7 +15,7 @@ TABLE_LOCKS = 4
 TABLE_REPLAY = 8
 TABLE_NATIVE = 9
 
-# The reason codes of section 4.2 that plain transactions can end with. A test holds them against the one table
+# The reason codes that plain transactions can end with. A test holds them against the one table
 # in p2pledger.primitives.reasons, which this floor must not import.
 REASON_OK = 0
 REASON_EXPIRED = 1

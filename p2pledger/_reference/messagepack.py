@@ -1,4 +1,4 @@
-"""Canonical MessagePack (docs/protocol.md, section 1; native/messagepack.c)."""
+"""Canonical MessagePack (docs/reference/protocol/encoding.md; native/messagepack.c)."""
 
 from typing import Any
 
@@ -159,7 +159,7 @@ class Reader:
             raise MalformedBytes("bad_form", start)
 
     def policy(self) -> tuple[int, list[tuple[bytes, int]], int]:
-        """A policy of section 3: threshold, [(key, weight)], version."""
+        """An account policy: threshold, [(key, weight)], version."""
         self.fields(3)
         threshold_at = self.position
         threshold = self.uint()

@@ -1,4 +1,4 @@
-"""The canonical scan: batches and single transactions into columns (sections 4 and 5; native/scan.c)."""
+"""The canonical scan: batches and single transactions into columns (native/scan.c)."""
 
 import struct
 from collections.abc import Sequence
@@ -304,7 +304,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
 
 
 def scan_batch(data: Buffer, network_id: bytes, limits: Limits) -> Columns:
-    """Scans a *signed batch* (section 5) into columns: every byte checked for canonical form, the versions, the
+    """Scans a *signed batch* into columns: every byte checked for canonical form, the versions, the
     network, the form of all operations, the order of the signatures, and the limits. Signatures are not verified.
 
     Raises MalformedBytes with one of the codes truncated, trailing, not_canonical, wrong_type, unknown_version,
@@ -383,7 +383,7 @@ def _moved(row: Row, by: int) -> Row:
 
 
 def encode_batch(network_id: bytes, maker: bytes, epoch: int, sequence: int, transactions: Sequence[Buffer]) -> bytes:
-    """The unsigned batch of section 5 around the bytes of signed transactions, which are not checked here."""
+    """The unsigned batch of the protocol around the bytes of signed transactions, which are not checked here."""
     items = [as_bytes(transaction, "transactions") for transaction in transactions]
     if not items:
         raise ValueError("transactions must not be empty")

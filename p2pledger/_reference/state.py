@@ -277,7 +277,7 @@ class Branch:
         codes: bytearray,
         time_ms: int | None = None,
     ) -> int:
-        """Executes the maximal run of plain transactions from index `start` by section 4.1.
+        """Executes the maximal run of plain transactions from index `start` by the protocol's rules.
 
         Writes 4 bytes per decided transaction i to codes[4 * i:] (code and operation, big-endian 16-bit numbers)
         and returns the index of the first transaction that it cannot decide, or columns.count. It cannot decide one

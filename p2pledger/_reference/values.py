@@ -83,7 +83,7 @@ class PlainMovement(NamedTuple):
 
 
 class Proof(NamedTuple):
-    """A proof of section 7: inclusion if `leaf` holds the key, absence otherwise.
+    """A state proof: inclusion if `leaf` holds the key, absence otherwise.
 
     leaf    (key, value) of the leaf at which the path of the key ends, or None for an empty table
     path    (bit, sibling hash) from the leaf's parent up to the top of the table, bits strictly descending

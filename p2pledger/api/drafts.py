@@ -12,7 +12,7 @@
 People read what they sign: the words are made from the bytes that get the signature, and the file has no others. What
 only a ledger knows, the names of accounts and the decimals of assets, comes from a ledger that the reader trusts;
 without one there are identifiers and smallest units. Who has to sign stands in the file as the maker found it; the
-ledger decides. The format is in docs/protocol.md, section 4.5.
+ledger decides. The format is in docs/reference/protocol/drafts.md.
 """
 
 from __future__ import annotations

@@ -86,8 +86,8 @@ class Moved(Event):
 
     ``amount``, always positive, is in units of the asset, not in smallest ones. ``source`` and ``target`` are accounts
     by name, or in hexadecimal; empty where units came into being or ceased to be. The buckets are ``free``, ``locked``,
-    ``settling``, ``escrowed``, ``pending``, ``paid_in``, ``pledged`` or ``committed`` (docs/orders.md).
-    ``change`` is what the account
+    ``settling``, ``escrowed``, ``pending``, ``paid_in``, ``pledged`` or ``committed``
+    (docs/market/regulatory-orders.md). ``change`` is what the account
     has more of the asset than before, in all buckets; ``free`` the same of its free units.
 
     ``cause``: ``owner``, ``settlement``, ``return``, ``order`` (of authority), ``creation``, ``destruction``,

@@ -4,12 +4,12 @@
         outcome = await ledger.trade("broker-1", "broker-2", "CND100000017@CSDC", 50, price="5012.50 CNY@ICBC")
         print(outcome.check().height, await ledger.holdings("broker-1"))
 
-Every operation of docs/operations.md can be done by its name and fields: ``ledger.do("issue", asset="CNY@ICBC",
-target="broker-1", amount="12.50")``, or as a method, ``ledger.market.issue(...)``. Values are written as on the command
-line, and an instruction is called by its reference. An amount is a text, an int or a Decimal in units of its asset,
-never a float, which is not exact. Keys sign whose accounts have to; where one is not at hand, InvalidInput ``no_key``
-names the account, and ``ledger.draft`` gives what its owner can sign (``drafts.py``). Below all this is
-``ledger.client``, which speaks in bytes.
+Every operation of docs/reference/operations.md can be done by its name and fields: ``ledger.do("issue",
+asset="CNY@ICBC", target="broker-1", amount="12.50")``, or as a method, ``ledger.market.issue(...)``. Values are written
+as on the command line, and an instruction is called by its reference. An amount is a text, an int or a Decimal in units
+of its asset, never a float, which is not exact. Keys sign whose accounts have to; where one is not at hand,
+InvalidInput ``no_key`` names the account, and ``ledger.draft`` gives what its owner can sign (``drafts.py``). Below all
+this is ``ledger.client``, which speaks in bytes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Every operation of docs/operations.md as a method with its fields: what ``dir``, ``help`` and the Tab key show."""
+"""Every operation of docs/reference/operations.md as a method with its fields: what ``dir``, ``help`` and the Tab key
+show."""
 
 from __future__ import annotations
 

@@ -74,7 +74,7 @@ class Outcome:
 class News:
     """What became of a transaction so far. ``status`` None: it is settled, once and for all.
 
-    Until then the newest word counts: a block can be left for another one (docs/protocol.md, section 10).
+    Until then the newest word counts: a block can be left for another one (docs/reference/protocol/queries.md).
     """
 
     status: ProgressStatus | None

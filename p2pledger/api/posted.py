@@ -1,4 +1,4 @@
-"""Drafts on the ledger, as a client posts, reads, signs and declines them (docs/keys.md).
+"""Drafts on the ledger, as a client posts, reads, signs and declines them (docs/integrating/keys.md).
 
 The identifier of a posted draft is a hash of its content. It is checked here, so a node cannot show one thing and get a
 signature for another.

@@ -1,4 +1,4 @@
-"""Proposals as people write and read them (docs/governance.md)."""
+"""Proposals as people write and read them (docs/operating/governance.md)."""
 
 from __future__ import annotations
 

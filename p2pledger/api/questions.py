@@ -1,4 +1,4 @@
-"""Questions of a client about the final state, and what the node answers (docs/protocol.md, section 10)."""
+"""Questions of a client about the final state, and what the node answers (docs/reference/protocol/queries.md)."""
 
 from __future__ import annotations
 
@@ -105,7 +105,8 @@ class Questions(Connection):
 
     @checked
     async def query(self, kind: str, *arguments: Value) -> tuple[Value, ...]:
-        """The raw result of a query (docs/protocol.md, section 10). RequestFailed with the node's code and sentence."""
+        """The raw result of a query (docs/reference/protocol/queries.md). RequestFailed with the node's code and
+        sentence."""
         await self._wake()
         answer = await self._answer(self._ask(Query, kind, arguments))
         if not isinstance(answer, Answer):

@@ -76,7 +76,8 @@ def up(
     """Start a cluster, or go on with the one in the directory. Ctrl-C ends it in good order.
 
     A node that cannot be started is named and left out, as long as the others are a quorum.
-    The directory keeps a copy of the manifest that --network names (docs/benchmarks.md); "none" takes it away.
+    The directory keeps a copy of the manifest that --network names (docs/operating/benchmarks.md); "none" takes it
+    away.
 
     \b
     Examples: p2pledger cluster up --seed 7

@@ -75,7 +75,8 @@ def export(
     reader: LookOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Write tables of the ledger to files, one for each 1,000 blocks. Files that exist are skipped (docs/data.md).
+    """Write tables of the ledger to files, one for each 1,000 blocks. Files that exist are skipped
+    (docs/integrating/export-and-sql.md).
 
     Needs a cluster with an index: p2pledger cluster up --index.
 
@@ -168,7 +169,8 @@ def sql(
     reader: LookOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Query the ledger in SQL, read-only. The tables are those of export; the dialect is DuckDB's (docs/data.md).
+    """Query the ledger in SQL, read-only. The tables are those of export; the dialect is DuckDB's
+    (docs/integrating/export-and-sql.md).
 
     Needs a cluster with an index: p2pledger cluster up --index.
 

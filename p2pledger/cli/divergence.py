@@ -184,7 +184,7 @@ def _side(genesis: Genesis, path: Path, store: Store, first: Step, rest: Iterabl
 
 
 def _chosen(engine: str, sides: list[_Side]) -> _Side | None:
-    """Rule 5 of docs/forks.md."""
+    """Rule 5 of docs/operating/forks.md."""
     by_id = sorted(sides, key=lambda side: side.branch.first_block)
     if engine == "simplex":
         # Anybody can write blocks without a certificate into a store.

@@ -81,7 +81,7 @@ app = typer.Typer(
     no_args_is_help=True,
     epilog=(
         "Amounts are decimal numbers of the asset beside them, lists are parted by commas (of records: semicolons), "
-        "days are 2026-03-02, times ISO 8601 with their offset. docs/operations.md says who may do what."
+        "days are 2026-03-02, times ISO 8601 with their offset. docs/reference/operations.md says who may do what."
     ),
 )
 

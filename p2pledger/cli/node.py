@@ -1,4 +1,4 @@
-"""p2pledger node: the node of one institution, on a machine of its own (docs/operators.md)."""
+"""p2pledger node: the node of one institution, on a machine of its own (docs/operating/running-a-network.md)."""
 
 from __future__ import annotations
 
@@ -256,7 +256,7 @@ def backup(
     else:
         print(f"{file}: height {height:,}, {file.stat().st_size:,} bytes")
     if institution.card.is_member:
-        say(f"the member key, {institution.member_key_file}, is not in it (docs/keys.md)")
+        say(f"the member key, {institution.member_key_file}, is not in it (docs/integrating/keys.md)")
 
 
 @app.command()
@@ -281,7 +281,10 @@ def restore(
         file, directory, address=address, listen=listen, member_key=member_key, encrypt=encrypt
     )
     if institution.card.is_member and member_key is None:
-        say(f"the member key is not here: put it at {institution.member_key_file}, or replace it (docs/keys.md)")
+        say(
+            f"the member key is not here: put it at {institution.member_key_file}, or replace it "
+            f"(docs/integrating/keys.md)"
+        )
     _tell_new_key("restore", institution, as_json, height=height)
 
 

@@ -135,7 +135,7 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
         rule = re.sub(r"^leg \d+$", "", rule)  # the number of a leg says nothing beside that
     if rule:
         say(f"  rule:  {rule}")
-    otherwise = f"docs/operations.md says what {operation or 'each operation'} needs and refuses"
+    otherwise = f"docs/reference/operations.md says what {operation or 'each operation'} needs and refuses"
     say(f"  next:  {_NEXT.get(Reason(code).title, otherwise)}")
 
 

@@ -1,4 +1,4 @@
-"""p2pledger proposal: change the network by vote (docs/governance.md)."""
+"""p2pledger proposal: change the network by vote (docs/operating/governance.md)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ app = typer.Typer(help="Change members, validators and rules by vote.", no_args_
 
 _POLL_S: Final = 0.25
 
-_File = Annotated[Path | None, typer.Argument(metavar="[FILE]", help="The changes, in TOML (docs/governance.md).")]
+_File = Annotated[
+    Path | None, typer.Argument(metavar="[FILE]", help="The changes, in TOML (docs/operating/governance.md).")
+]
 _Number = Annotated[int, typer.Argument(metavar="NUMBER", min=1, max=2**63, help="The number of the proposal.")]
 _By = Annotated[str, typer.Option("--by", metavar="MEMBER", help="Who signs.")]
 _Set = Annotated[
@@ -280,7 +282,9 @@ def _written(file: Path | None, settings: Sequence[str], title: str) -> Proposal
     from p2pledger.primitives.errors import InvalidInput
 
     if (file is None) != bool(settings) or not all("=" in setting for setting in settings):
-        raise InvalidInput("name either a file or --set NAME=VALUE", hint="docs/governance.md shows both", code="usage")
+        raise InvalidInput(
+            "name either a file or --set NAME=VALUE", hint="docs/operating/governance.md shows both", code="usage"
+        )
     if file is not None:
         loaded = ProposalFile.load(file)
         return ProposalFile({**loaded.tables, "title": title}, loaded.where) if title else loaded

@@ -23,7 +23,8 @@ __all__ = ["app"]
 app = typer.Typer(
     help="Show repos and pledges, their margin and what is owed.",
     no_args_is_help=True,
-    epilog="Begin with `p2pledger market agree-repo-terms` and `market open-repo`. docs/repo.md lists all events.",
+    epilog="Begin with `p2pledger market agree-repo-terms` and `market open-repo`. docs/market/repos.md "
+    "lists all events.",
 )
 
 

@@ -48,7 +48,8 @@ def run(
         Path | None, typer.Option("--trace", help="Write what happens to this file, one line an event.")
     ] = None,
     network: Annotated[
-        Path | None, typer.Option("--network", metavar="FILE", help="What lies between the nodes (docs/benchmarks.md).")
+        Path | None,
+        typer.Option("--network", metavar="FILE", help="What lies between the nodes (docs/operating/benchmarks.md)."),
     ] = None,
     as_json: JsonOption = False,
 ) -> None:

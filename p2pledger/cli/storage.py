@@ -79,7 +79,7 @@ def prune(
         pruned = f"{counted(blocks, 'block')} pruned, {freed / _MIB:,.1f} MiB freed"
         print(f"{node}: {pruned}; it answers from height {after.first_height} on")
     if after.final_height - after.first_height >= keep:
-        say("More blocks stay than --keep asks for: a node prunes only below a snapshot (docs/storage.md).")
+        say("More blocks stay than --keep asks for: a node prunes only below a snapshot (docs/operating/storage.md).")
 
 
 def _folders(directory: Path) -> dict[str, Path]:

@@ -42,7 +42,7 @@ def web(
 ) -> None:
     """Serve the explorer and the HTTP interface.
 
-    It runs beside a node that keeps an index, until Ctrl-C (docs/http.md).
+    It runs beside a node that keeps an index, until Ctrl-C (docs/integrating/http-api.md).
 
     \b
     Example: p2pledger web --port 8080

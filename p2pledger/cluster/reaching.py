@@ -109,7 +109,7 @@ def _submit_elsewhere(client: Client, name: str, places: Sequence[Place], keypai
 def _failure(institution: Institution, failures: Sequence[P2PLedgerError]) -> P2PLedgerError:
     for failure in failures:
         if failure.code == "stranger":
-            failure.hint = f"{institution.card.name} has to be voted in first (docs/operators.md)"
+            failure.hint = f"{institution.card.name} has to be voted in first (docs/operating/running-a-network.md)"
             return failure
     why = " | ".join(f"{failure.where}: {failure.why or failure.what}" for failure in failures[:4])
     hint = "Look at yours with: p2pledger node status" if institution.card.has_node else "Get a newer network file"

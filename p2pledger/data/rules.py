@@ -19,7 +19,7 @@ __all__ = ["BUILT_IN", "Rule", "load_rules"]
 
 BUILT_IN: Final = Path(__file__).with_name("rules.toml")
 _FIELDS: Final = ("sql", "description", "key")
-_FORM: Final = 'A rule is a line [its-name], and below it sql = "SELECT ..." (docs/data.md)'
+_FORM: Final = 'A rule is a line [its-name], and below it sql = "SELECT ..." (docs/integrating/export-and-sql.md)'
 
 
 @dataclass(frozen=True, slots=True)

@@ -110,7 +110,8 @@ class Settings:
     def parameters(self) -> Parameters:
         """Those of a cluster on this machine.
 
-        Where blocks get final by their depth, a partition may last for a quarter of it (docs/engines.md).
+        Where blocks get final by their depth, a partition may last for a quarter of it
+        (docs/operating/consensus-engines.md).
         """
         profile, engine = chosen(self.profile, self.engine)
         difficulty = {"difficulty": measured_difficulty()} if engine == "pow" else {}

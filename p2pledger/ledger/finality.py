@@ -1,4 +1,5 @@
-"""A proof that a block is final, checked offline from the genesis alone (simplex; docs/protocol.md, section 8.2).
+"""A proof that a block is final, checked offline from the genesis alone (simplex;
+docs/reference/protocol/proofs.md).
 
 Whoever has such a file, and knows the genesis of the network, needs no node and no history of blocks:
 

@@ -1,4 +1,4 @@
-"""A proof of one holding, checked offline from the genesis alone (simplex; docs/protocol.md, section 8.3).
+"""A proof of one holding, checked offline from the genesis alone (simplex; docs/reference/protocol/proofs.md).
 
 A seller who shows such a file to a counterparty needs no node to be asked and nobody to be believed:
 

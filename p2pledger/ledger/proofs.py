@@ -1,6 +1,6 @@
 """Proofs of rows: what a client needs to believe one row of the state, and nothing else but a certified root.
 
-    proof = [1, table, key, leaf, path, tables]      docs/protocol.md, section 7
+    proof = [1, table, key, leaf, path, tables]      docs/reference/protocol/state.md
 
 A proof of presence ends in the leaf of the key itself. A proof of absence ends in the one leaf at which the path of the
 key ends although it is another's: where the tree would have to hold the key, it holds that. Proofs come from nodes that

@@ -1,4 +1,4 @@
-"""The securities root: who holds what, whoever wrote the blocks (docs/protocol.md, section 7).
+"""The securities root: who holds what, whoever wrote the blocks (docs/reference/protocol/state.md).
 
 The state root commits to everything, also to native money, rewards, stakes, memories and the engine's own rows, which
 depend on who produced which block. Two networks that execute the same trades under different engines agree on the

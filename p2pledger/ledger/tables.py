@@ -1,4 +1,4 @@
-"""The tables of the state: their numbers, the form of their keys, and their rows (docs/protocol.md, section 7).
+"""The tables of the state: their numbers, the form of their keys, and their rows (docs/reference/protocol/state.md).
 
 A row is a canonical MessagePack array of its version and its fields. Rows are read from the node's own state only: the
 core wrote them, or a certified root vouches for them. One that cannot be read is therefore no peer's fault but a broken
@@ -304,7 +304,7 @@ class TableRow(Formed):
 
 
 class PartRow(TableRow):
-    """Base of rows that share the table of their part with other kinds of rows (docs/decisions.md).
+    """Base of rows that share the table of their part with other kinds of rows (docs/internals/decisions.md).
 
         class Pledge(PartRow):
             table: ClassVar[Table] = Table.COLLATERAL

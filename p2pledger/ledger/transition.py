@@ -1,7 +1,7 @@
 """The state transition: a block comes in, and out come the next version of the state and one receipt a transaction.
 
 A block names batches; here they arrive as columns, checked and in the order in which the block names them. What may
-happen to a transaction is said in ``_execute_one``, rule by rule as in docs/protocol.md, section 4.1:
+happen to a transaction is said in ``_execute_one``, rule by rule as in docs/reference/protocol/transactions.md:
 
     1. it is valid neither for a height that has passed nor for one too far ahead,
     2. it was not executed before,

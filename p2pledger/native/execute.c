@@ -1,5 +1,5 @@
-/* The bulk path: executes transfers, locks, releases, standing offers and instructions in order, by the rules of protocol.md,
- * section 4.1.
+/* The bulk path: executes transfers, locks, releases, standing offers and instructions in order, by the rules of
+ * docs/reference/protocol/transactions.md.
  *
  * In a large state nearly every look at a row waits for memory, so transactions are taken in windows: what all of a
  * window will look at is searched for together (p2l_state_search), then they are executed one after another over what

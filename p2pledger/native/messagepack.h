@@ -1,4 +1,4 @@
-/* Canonical MessagePack (protocol.md, section 1).
+/* Canonical MessagePack (docs/reference/protocol/encoding.md).
  *
  * Every read is bounded by the end; a length is compared with the bytes that are left before it is used. */
 

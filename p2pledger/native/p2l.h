@@ -1,5 +1,6 @@
 /* What the binding (_core.pyx) may call. All functions are free of Python and of global state but for the CPU
- * level; all may run without the interpreter's lock. Sizes in, status out. Formats: docs/protocol.md. */
+ * level; all may run without the interpreter's lock. Sizes in, status out. Formats:
+ * docs/reference/protocol/README.md. */
 
 #ifndef P2L_H
 #define P2L_H

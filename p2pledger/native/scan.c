@@ -1,4 +1,4 @@
-/* The canonical scan: a signed batch, or single signed transactions, into columns (protocol.md, sections 1, 3 to 5).
+/* The canonical scan: a signed batch, or single signed transactions, into columns (docs/reference/protocol/README.md).
  *
  * One pass, item by item, over bytes that nobody has judged yet. Every read is bounded by the end; a length is
  * compared with the bytes that are left before it is used; nothing is allocated for a count before its items were
@@ -21,8 +21,8 @@ const char *p2l_refusal_name(int refusal)
     return NAMES[refusal >= 0 && refusal <= P2L_EMPTY ? refusal : 0];
 }
 
-/* The forms of the operations (protocol.md, section 4). forms.h has those of rules version 1, which are done with;
- * forms_later.h has those of all versions after it. */
+/* The forms of the operations (docs/reference/protocol/transactions.md). forms.h has those of rules version 1, which
+ * are done with; forms_later.h has those of all versions after it. */
 enum {
     FIELD_BYTES,            /* least .. most of them */
     FIELD_BYTES_OR_NOTHING, /* most, or none */

@@ -1,4 +1,5 @@
-/* The state tree (protocol.md, section 7): 64 Merkle crit-bit trees with versions that share what did not change.
+/* The state tree (docs/reference/protocol/state.md): 64 Merkle crit-bit trees with versions that share what did not
+ * change.
  *
  * A leaf is a key with its value. A fork at bit b has below it exactly the keys that agree on their first b bits,
  * those with bit b = 0 in child[0], the others in child[1]. Bits grow on every path downwards: no path is longer

@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-enum { SIGNED = 8 + 32 }; /* a tag and the hash of what is signed (protocol.md, section 2) */
+enum { SIGNED = 8 + 32 }; /* a tag and the hash of what is signed (docs/reference/protocol/encoding.md) */
 
 static void signed_message(uint8_t message[SIGNED], const char tag[8], const uint8_t hash[32])
 {

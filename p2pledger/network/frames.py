@@ -1,4 +1,4 @@
-"""Cuts the bytes of a session into frames: ``length (4, big-endian) || payload`` (docs/protocol.md, section 9).
+"""Cuts the bytes of a session into frames: ``length (4, big-endian) || payload`` (docs/reference/protocol/network.md).
 
 The limit is checked as soon as the four bytes of a length are there, so a peer cannot make a node reserve memory for
 bytes that it announces and never sends. What is held is at most one frame under the limit and one read.

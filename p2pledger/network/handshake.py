@@ -1,4 +1,4 @@
-"""Who is at the other end: the first two frames each way (docs/protocol.md, section 9).
+"""Who is at the other end: the first two frames each way (docs/reference/protocol/network.md).
 
     both sides          hello    = [1, [wire_version, ...], network_id, genesis_hash, node_key, role, name, signature]
     then both sides     accept   = [2, wire_version]        or   refuse = [3, code, sentence], and the session ends

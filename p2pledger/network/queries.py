@@ -1,6 +1,6 @@
 """Questions that a client may ask a node: all about the newest final state, each answered in one consistent read.
 
-The kinds, their arguments and their results are listed in docs/protocol.md, section 10.
+The kinds, their arguments and their results are listed in docs/reference/protocol/queries.md.
 """
 
 from __future__ import annotations

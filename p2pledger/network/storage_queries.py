@@ -1,4 +1,4 @@
-"""A node's answers to the queries ``storage``, ``turns`` and ``snapshot`` (docs/storage.md)."""
+"""A node's answers to the queries ``storage``, ``turns`` and ``snapshot`` (docs/operating/storage.md)."""
 
 from __future__ import annotations
 

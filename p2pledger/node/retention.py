@@ -1,4 +1,4 @@
-"""What a node knows about how much of the past its disk keeps (docs/storage.md)."""
+"""What a node knows about how much of the past its disk keeps (docs/operating/storage.md)."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 Values are unsigned 64-bit integers, bytes, text, arrays (tuples), None and booleans. The encoder is msgpack's own,
 which writes shortest forms; the decoder refuses whatever does not encode back to the very same bytes, so there is no
-second way to write anything that is hashed, signed or stored (docs/protocol.md, section 1).
+second way to write anything that is hashed, signed or stored (docs/reference/protocol/encoding.md).
 
 Transactions in batches never come through here: the core scans them (``core.scan_batch``).
 """

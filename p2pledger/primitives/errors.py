@@ -65,7 +65,7 @@ class PeerFault(P2PLedgerError):
 
 
 class SignerFailed(P2PLedgerError):
-    """An external signer gave no valid signature. The code says why (docs/keys.md)."""
+    """An external signer gave no valid signature. The code says why (docs/integrating/keys.md)."""
 
     code = "signer_failed"
 

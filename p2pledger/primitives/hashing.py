@@ -1,4 +1,4 @@
-"""Domain tags and the few hashes that are taken one at a time (docs/protocol.md, section 2)."""
+"""Domain tags and the few hashes that are taken one at a time (docs/reference/protocol/encoding.md)."""
 
 from __future__ import annotations
 

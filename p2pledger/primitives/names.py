@@ -1,4 +1,5 @@
-"""Names of assets and accounts: how 16 and 32 bytes are read and written by people (docs/protocol.md, section 3)."""
+"""Names of assets and accounts: how 16 and 32 bytes are read and written by people
+(docs/reference/protocol/encoding.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Account policies: which keys, with which weights, may act for an account (docs/protocol.md, section 3)."""
+"""Account policies: which keys, with which weights, may act for an account (docs/reference/protocol/encoding.md)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Reason codes: why a transaction was refused. One table for Python, C and the documentation.
 
 Codes 100 to 199 are answers at the edge, given before anything reached the ledger. All others stand in receipts and are
-part of the protocol (docs/protocol.md, section 4.2): they never change their meaning.
+part of the protocol (docs/reference/protocol/transactions.md): they never change their meaning.
 """
 
 from __future__ import annotations
@@ -199,8 +199,8 @@ def rule_named(code: int, rule: str, operation: str = "") -> str:
     """The name of the rule that refused, for people: the one that went with the receipt, which is stored with it.
 
     Rules that every transaction meets alike are not stored, since they follow from the code and the ``operation`` at
-    which it was refused: the rules of transactions (docs/protocol.md, section 4.1), who signs, the operation's own.
-    Empty for success.
+    which it was refused: the rules of transactions (docs/reference/protocol/transactions.md), who signs, the
+    operation's own. Empty for success.
     """
     if code == Reason.OK or rule:
         return rule

@@ -1,4 +1,4 @@
-"""Reports and audit trails, read from the index and the block log of a node (docs/reports.md).
+"""Reports and audit trails, read from the index and the block log of a node (docs/market/reports.md).
 
 A report takes a ``Reading``: one height, and what its reader may see. A report about a period also takes the node's
 ``Past`` and ``after``, the last height before the period. Lines are dataclasses. They name parties by name (accounts of

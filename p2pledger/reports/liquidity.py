@@ -1,7 +1,7 @@
 """What a day of trades costs in one way of settling: funding, liquidity, credit, margin and time.
 
 A *batch* is what moves at once: one trade where settlement is gross, a whole cycle where it is net. The figures follow
-from which batch each trade was in, and when. Only margin is a model. Definitions: docs/gross-and-net.md.
+from which batch each trade was in, and when. Only margin is a model. Definitions: docs/market/gross-and-net.md.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 What it tells on the ready descriptor, and takes on the control descriptor: ``orders.py``.
 
 When the control descriptor ends, whoever started the node is gone, and the node stops: no orphan survives. SIGTERM and
-SIGINT stop it as well. Exit codes: 0 stopped in good order; else that of the error (docs/architecture.md).
+SIGINT stop it as well. Exit codes: 0 stopped in good order; else that of the error (docs/internals/architecture.md).
 """
 
 from __future__ import annotations

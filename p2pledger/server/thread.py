@@ -1,7 +1,8 @@
 """A thread that does one job after another for a task: ``trio.to_thread`` for somebody who asks all the time.
 
-A way there and back costs about 40 us of processor time instead of 90 (docs/decisions.md, "How records reach the
-disk"), and the thread is woken at once. Like there a job is never abandoned: whoever is cancelled waits for its end.
+A way there and back costs about 40 us of processor time instead of 90 (docs/internals/decisions.md, "How records reach
+the disk"), and the thread is woken at once. Like there a job is never abandoned: whoever is cancelled waits for its
+end.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""When this node accepted each block, saw a quorum for it and knew it final, by its own clock (docs/explorer.md).
+"""When this node accepted each block, saw a quorum for it and knew it final, by its own clock (docs/start/explorer.md).
 
 A node with an index notes these times for the explorer. They are observations and no part of the ledger, so nothing
 waits for them and a disk that refuses them stops nothing. The file is a ring with one slot for each height: it never

@@ -1,4 +1,4 @@
-"""An external signer to copy from (docs/keys.md). It needs nothing of p2pledger.
+"""An external signer to copy from (docs/integrating/keys.md). It needs nothing of p2pledger.
 
     python -m p2pledger.signers.example KEY_FILE [--refuse CODE]...
 

@@ -1,4 +1,5 @@
-"""A signer that is a program of its own: one JSON line to its stdin, one back from its stdout (docs/keys.md).
+"""A signer that is a program of its own: one JSON line to its stdin, one back from its stdout
+(docs/integrating/keys.md).
 
 The program is not trusted to behave. Every exchange has a deadline, every answer a size limit, and every signature is
 verified. After a fault the process is ended, so a late answer is never taken for the next request's.

@@ -1,4 +1,5 @@
-"""What each engine assumes of its world: one table, which scenarios obey and docs/engines.md quotes.
+"""What each engine assumes of its world: one table, which scenarios obey and docs/operating/consensus-engines.md
+quotes.
 
 A promise holds as long as its assumptions do. So a campaign draws worlds inside this table, and in them nothing may go
 wrong; ``beyond`` draws worlds outside, and in them the engine may fail, but not silently: two ledgers must end with the

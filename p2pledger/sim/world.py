@@ -70,7 +70,7 @@ _SMALL_JOB_US = 300
 _TIMER_RESOLUTION_US = 100
 _REDIAL_MOST_US = 2_000_000
 _PROPOSAL, _VOTE, _BLOCK = 12, 13, 17
-"""Types of the messages that carry a node's own votes and blocks (docs/protocol.md, section 9)."""
+"""Types of the messages that carry a node's own votes and blocks (docs/reference/protocol/network.md)."""
 _EPOCH, _VIEW, _PROPOSER = 2, 3, 7
 """Places in a header."""
 _SEALING = ("pos", "dpos", "poa")

@@ -1,4 +1,4 @@
-"""The ledger over HTTP: a process of its own beside a node (docs/http.md).
+"""The ledger over HTTP: a process of its own beside a node (docs/integrating/http-api.md).
 
 It reads the market from the index of the node and blocks from its block log, so whoever reads costs the node nothing.
 Only what needs the node itself goes there over a session: submission, simulation, proofs.
@@ -14,5 +14,5 @@ Only what needs the node itself goes there over a session: submission, simulatio
     app.py          all of this as one application
     serving.py      the process
     beside.py       the same process, started for a cluster or a demonstration
-    static/         the explorer (docs/explorer.md)
+    static/         the explorer (docs/start/explorer.md)
 """

@@ -67,7 +67,7 @@ class BlockAnswer:
 
 @dataclass(frozen=True, slots=True)
 class OperationLine:
-    """An operation by its name, with its fields as people write them (docs/operations.md)."""
+    """An operation by its name, with its fields as people write them (docs/reference/operations.md)."""
 
     operation: str
     fields: Mapping[str, Any]

@@ -1,4 +1,5 @@
-"""The ISO 20022 messages that did not enter the ledger: the other half of the exceptions queue (docs/messages.md)."""
+"""The ISO 20022 messages that did not enter the ledger: the other half of the exceptions queue
+(docs/integrating/iso-20022.md)."""
 
 from __future__ import annotations
 

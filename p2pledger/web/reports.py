@@ -1,4 +1,4 @@
-"""The consolidated feed and the reports (docs/reports.md), each as far as its reader may know.
+"""The consolidated feed and the reports (docs/market/reports.md), each as far as its reader may know.
 
 A report ends at the height of the answer (``at``). ``first`` is the height, moment or day with which it begins.
 """

@@ -119,7 +119,7 @@ def test_strangers_and_other_drafts_are_refused() -> None:
 
 
 def test_the_format_is_the_documented_one() -> None:
-    """Another hash is another format: docs/protocol.md, section 4.5, and a new version."""
+    """Another hash is another format: docs/reference/protocol/drafts.md, and a new version."""
     data = trade().sign(KEYS[0]).encode()
     assert data.startswith(b"p2pledger draft\n")
     assert sha256(data).hexdigest() == "28bce9574b0d675a21548b2575d33f15245100676b61527d9325c623aa54c23a"

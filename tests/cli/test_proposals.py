@@ -9,7 +9,7 @@ from p2pledger.api.proposals import ProposalFile, change_plain, ranking_of
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.operations import Names
 
-MANUAL = (Path(__file__).parents[2] / "docs" / "governance.md").read_text(encoding="utf-8")
+MANUAL = (Path(__file__).parents[2] / "docs/operating/governance.md").read_text(encoding="utf-8")
 ADMISSION, CHOICE = re.findall(r"```toml\n(.*?)```", MANUAL, re.S)
 
 

@@ -1,4 +1,5 @@
-"""The published vectors (docs/simplex-vectors.md): the engine does what they say, and they say what the scripts record.
+"""The published vectors (docs/reference/simplex-vectors.md): the engine does what they say, and they say what the
+scripts record.
 
     pytest tests/consensus/test_vectors.py --rewrite
 
@@ -98,7 +99,7 @@ def test_no_vector_breaks_a_promise() -> None:
 
 
 def test_the_page_names_every_vector_type_and_reason() -> None:
-    page = (REPOSITORY / "docs" / "simplex-vectors.md").read_text(encoding="utf-8")
+    page = (REPOSITORY / "docs/reference/simplex-vectors.md").read_text(encoding="utf-8")
     steps = [step for vector in vectors() for step in vector["steps"]]
     effects = [effect for step in steps for effect in step.get("effects", ())]
     words = {name_of(script) for script in SCRIPTS} | {SCHEMA}

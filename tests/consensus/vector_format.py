@@ -1,4 +1,4 @@
-"""The form of the Simplex vectors (docs/simplex-vectors.md), and a player that runs one on an engine.
+"""The form of the Simplex vectors (docs/reference/simplex-vectors.md), and a player that runs one on an engine.
 
 Whatever crosses the border between a vector and the engine does so here, as JSON: bytes in hexadecimal, messages in
 their canonical encoding. So a recorder that writes vectors and a test that replays them can differ in nothing.

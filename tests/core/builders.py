@@ -139,7 +139,7 @@ def lock(state: Any, name: str, holder: str, controller: str) -> int | None:
 
 
 def naive_table_root(table: int, rows: Mapping[bytes, bytes]) -> bytes:
-    """The root of a table straight from the definition of section 7, without a tree."""
+    """The root of a table straight from the protocol's definition, without a tree."""
 
     def root_of(keys: list[bytes]) -> bytes:
         if not keys:

@@ -1,4 +1,4 @@
-"""The bulk path by the rules of section 4.1: each reason, each order of rules, and both implementations alike."""
+"""The bulk path by the protocol's rules: each reason, each order of rules, and both implementations alike."""
 
 import random
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""The state tree against a dict and against the definition of section 7; versions, branches, scans and proofs."""
+"""The state tree against a dict and against the protocol's definition; versions, branches, scans and proofs."""
 
 import gc
 import random

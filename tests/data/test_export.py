@@ -22,7 +22,7 @@ from p2pledger.server.config import load_genesis
 from tests.cli.commands import Command
 from tests.data.markets import BOND, FINE, FORMULAS, FUND, HUGE, PLAIN, SHARE
 
-PAGE = Path(__file__).parents[2] / "docs" / "data.md"
+PAGE = Path(__file__).parents[2] / "docs/integrating/export-and-sql.md"
 
 
 @pytest.fixture

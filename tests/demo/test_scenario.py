@@ -186,7 +186,7 @@ def test_days_and_hours_are_counted_from_the_beginning_of_the_run(began: str) ->
 
 
 def test_the_sample_of_the_documentation_can_be_read(tmp_path: Path) -> None:
-    document = Path(__file__).parent.parent.parent / "docs" / "scenarios.md"
+    document = Path(__file__).parent.parent.parent / "docs/start/scenarios.md"
     [sample] = re.findall(r"```toml\n(.*?)```", document.read_text(encoding="utf-8"), re.DOTALL)
     assert [step.title for step in read(tmp_path, sample).steps][-1] == "the buyer has it"
     for name in LOOKS:
@@ -367,7 +367,7 @@ def test_the_joint_bond_ledger_of_two_depositories() -> None:
     assert len(steps) >= 25
     refused = {step["code"] for step in steps if step["code"]}
     assert len(refused) >= 10
-    page = (Path(__file__).parent.parent.parent / "docs" / "scenarios.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parent.parent.parent / "docs/start/scenarios.md").read_text(encoding="utf-8")
     assert f"Each of its {len(steps)} steps says" in page
     assert f"and {report['refusals']} of them are refusals" in page
     assert all(step["rule"] for step in steps if step["outcome"].startswith(("not_permitted", "ineligible", "late")))

@@ -1,4 +1,5 @@
-"""Every rule of docs/protocol.md, section 4.1, broken once in a real signed transaction, in the order of the checks.
+"""Every rule of docs/reference/protocol/transactions.md, broken once in a real signed transaction, in the order of the
+checks.
 
 One entry of REFUSALS is one sentence: this transaction, on the founded market, ends with this reason at this operation.
 """

@@ -1,4 +1,4 @@
-"""docs/operations.md and reasons.md: written from the forms, the rules, the guards and the reasons.
+"""docs/reference/operations.md and reason-codes.md: written from the forms, the rules, the guards and the reasons.
 
 `pytest tests/ledger/test_operations_document.py --rewrite` writes them anew.
 """
@@ -20,8 +20,8 @@ from p2pledger.primitives.reasons import REASONS
 from p2pledger.primitives.schema.forms import Field, Form, ListOf, Operation, Record, Row, Shape, operation_name
 from tests.golden import check_golden
 
-DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "operations.md"
-REASONS_PAGE = DOCUMENT.with_name("reasons.md")
+DOCUMENT = Path(__file__).resolve().parents[2] / "docs/reference/operations.md"
+REASONS_PAGE = DOCUMENT.with_name("reason-codes.md")
 HEADINGS = ("who may", "signed by", "needs", "changes", "refuses", "asks")
 SUBJECTS = (
     (1, "Holdings, accounts, native money and validators"),
@@ -44,13 +44,14 @@ PREAMBLE = """\
 (`p2pledger/primitives`) and the docstrings of their rules (`p2pledger/ledger`). Do not edit it.*
 
 A transaction carries a list of operations; all of them succeed, or nothing changes. On the wire an operation is the
-array of its code and its fields in the order of its table (docs/protocol.md, sections 1 and 4); bytes of another form
-are refused before they reach the ledger. The last column says how people write a field: `p2pledger market`, scenario
-files and views agree on it. An operation that makes an object may carry a *salt*, by which its maker tells alike
-objects apart; the identifier of the object follows from it (section 2), and clients draw one where none is given.
+array of its code and its fields in the order of its table ([protocol](protocol/transactions.md));
+bytes of another form are refused before they reach the ledger. The last column says how people write a field:
+`p2pledger market`, scenario files and views agree on it. An operation that makes an object may carry a *salt*, by which
+its maker tells alike objects apart; the identifier of the object follows from it ([tags](protocol/encoding.md)), and
+clients draw one where none is given.
 
 What a rule refuses is checked in the order in which it stands there; the first that applies decides. *The guards* are
-asked whenever units move: [reasons.md](reasons.md) says which guard refuses what, and what each reason means.
+asked whenever units move: [Reason codes](reason-codes.md) says which guard refuses what, and what each reason means.
 """
 
 REASONS_PREAMBLE = """\
@@ -108,7 +109,7 @@ def encoding(shape: Shape) -> str:
         case "switch":
             return "true or false"
         case "policy":
-            return "policy (section 3)"
+            return "[policy](protocol/encoding.md#names)"
         case "record":
             return f"array of {len(limits)}"
         case _:

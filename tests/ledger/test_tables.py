@@ -50,11 +50,11 @@ from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.policies import Policy
 
-PROTOCOL = Path(__file__).resolve().parents[2] / "docs" / "protocol.md"
+PROTOCOL = Path(__file__).resolve().parents[2] / "docs/reference/protocol/state.md"
 KEY = b"k" * 32
 POLICY = Policy.of(KEY, threshold=1)
 
-# Each row with the array that docs/protocol.md, section 7 prescribes for it.
+# Each row with the array that docs/reference/protocol/state.md prescribes for it.
 ROWS = [
     (ParameterRow(7), (1, 7)),
     (Account(POLICY, 3), (1, 3, POLICY.values())),
@@ -218,10 +218,8 @@ def test_replay_keys_sort_by_height() -> None:
 
 
 def test_the_tables_are_those_of_the_protocol() -> None:
-    """Number and name of each table in section 7, and the sum of the widths of its key."""
-    written = re.findall(
-        r"^\| (\d+) \| ([A-Z_]+) \| (.+?) \| (?:`\[|section)", PROTOCOL.read_text(encoding="utf-8"), re.MULTILINE
-    )
+    """Number and name of each table in the protocol, and the sum of the widths of its key."""
+    written = re.findall(r"^\| (\d+) \| ([A-Z_]+) \| (.+?) \| `?\[", PROTOCOL.read_text(encoding="utf-8"), re.MULTILINE)
     assert {int(number): name for number, name, _ in written} == {int(table): table.name for table in Table}
     for number, _, key in written:
         assert sum(int(width) for width in re.findall(r"\((\d+)\)", key)) == KEY_WIDTHS[int(number)]

@@ -1,7 +1,7 @@
 """When a node checks what clients hand in, and when it sends a batch off: for the next block, together, and not later.
 
-The numbers follow docs/decisions.md: a leader builds no block before the interval has passed since the last one; a
-batch is sent off 6 ms before that; a client waits 20 ms for its answer at most.
+The numbers follow docs/internals/decisions.md: a leader builds no block before the interval has passed since the last
+one; a batch is sent off 6 ms before that; a client waits 20 ms for its answer at most.
 """
 
 from __future__ import annotations

@@ -172,8 +172,8 @@ def test_a_fault_shapes_what_was_not_shaped() -> None:
 
 
 def test_the_manifest_of_the_documentation_is_one() -> None:
-    """docs/benchmarks.md shows one in full."""
-    text = (Path(__file__).parents[2] / "docs" / "benchmarks.md").read_text(encoding="utf-8")
+    """docs/operating/benchmarks.md shows one in full."""
+    text = (Path(__file__).parents[2] / "docs/operating/benchmarks.md").read_text(encoding="utf-8")
     shown = text.split("```toml\n", 1)[1].split("```", 1)[0]
     assert Topology.parse(shown).nodes
 

@@ -23,7 +23,7 @@ def read(data: bytes) -> Value:
 
 
 def by_hand(value: Value) -> bytes:
-    """The table of docs/protocol.md, section 1, written a second time."""
+    """The table of docs/reference/protocol/encoding.md, written a second time."""
     if value is None:
         return b"\xc0"
     if value is False:

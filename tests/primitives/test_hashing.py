@@ -6,7 +6,7 @@ from pathlib import Path
 
 from p2pledger.primitives import hashing
 
-PROTOCOL = Path(__file__).resolve().parents[2] / "docs" / "protocol.md"
+PROTOCOL = Path(__file__).resolve().parents[2] / "docs/reference/protocol/encoding.md"
 
 
 def test_the_tags_are_those_of_the_protocol() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 from p2pledger import _reference
 from p2pledger.primitives.reasons import REASONS, WHOLE_TRANSACTION, Reason, rule_named, sentence_of
 
-PROTOCOL = Path(__file__).resolve().parents[2] / "docs" / "protocol.md"
+PROTOCOL = Path(__file__).resolve().parents[2] / "docs/reference/protocol/transactions.md"
 
 
 def test_the_table_and_the_enumeration_agree() -> None:
@@ -23,7 +23,7 @@ def test_every_reason_is_one_whole_sentence() -> None:
 
 
 def test_the_protocol_lists_exactly_the_reasons_of_receipts() -> None:
-    section = PROTOCOL.read_text(encoding="utf-8").split("### 4.2")[1].split("\n###")[0]
+    section = PROTOCOL.read_text(encoding="utf-8").split("## Reason codes")[1]
     listed = {int(code): name for code, name in re.findall(r"\| (\d+) \| (\w+)", section)}
     assert listed == {int(reason): reason.title for reason in Reason if reason.is_of_receipts}
 

@@ -76,7 +76,7 @@ def test_any_transaction_is_read_back_by_python_and_by_the_core(body: Transactio
 
 
 def test_the_bytes_are_those_of_the_protocol() -> None:
-    """Section 4, written out by hand for a transfer."""
+    """The wire format, written out by hand for a transfer."""
     body = samples.transaction(tx.Transfer(ALICE, BOB, BOND, 200), salt=1)
     expected = (
         b"\x97\x01"

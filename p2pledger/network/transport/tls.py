@@ -5,7 +5,7 @@ carries bytes between the buffers and a socket that does not block. So reading c
 records come with it, writing one for each 128 KiB, and Trio is asked for one thing only: to wait until the socket
 can be read, or, where it took less than was given, until it can be written. ``trio.SSLStream`` does the same behind
 locks, conflict detectors and retries that suit any stream and any use of it; each read and each write pays for them.
-(docs/decisions.md has the figures, and why OpenSSL does not own the socket.)
+(docs/internals/decisions.md has the figures, and why OpenSSL does not own the socket.)
 
 One task may read and another one write at the same time, and nothing is locked:
 

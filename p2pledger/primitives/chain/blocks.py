@@ -1,4 +1,4 @@
-"""Blocks and batches as values (docs/protocol.md, sections 5 and 6)."""
+"""Blocks and batches as values (docs/reference/protocol/blocks.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What validators attest for elastic capacity, and what a node tells about capacity (docs/capacity.md)."""
+"""What validators attest for elastic capacity, and what a node tells about capacity (docs/operating/capacity.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Evidence: two signed statements of one key of which an honest holder makes at most one (docs/protocol.md, section 8).
+"""Evidence: two signed statements of one key of which an honest holder makes at most one
+(docs/reference/protocol/consensus.md).
 
 A *statement* is the canonical encoding of a vote, or of a sealed header, ``[header, seal]``. Two of them convict their
 signer by themselves: no chain, no clock and no witness is needed, so every node and the ledger judge alike. Honest

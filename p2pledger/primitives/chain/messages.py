@@ -1,4 +1,5 @@
-"""Messages between nodes, and between a client and a node: the payload of each frame (docs/protocol.md, section 9).
+"""Messages between nodes, and between a client and a node: the payload of each frame
+(docs/reference/protocol/network.md).
 
 Each message is a frozen value with a type number, and its fields are its form (``schema/forms.py``); ``encode`` and
 ``decode_message`` are the only two ways in and out.
@@ -363,7 +364,7 @@ class Settled(Message):
 
 @dataclass(frozen=True, slots=True)
 class Query(Message):
-    """A question about the final state; ``kind`` names it (docs/protocol.md, section 10)."""
+    """A question about the final state; ``kind`` names it (docs/reference/protocol/queries.md)."""
 
     type: ClassVar[int] = 33
     request: int

@@ -1,4 +1,4 @@
-"""Votes and certificates: who agreed to what, and the proof that enough did (docs/protocol.md, section 8)."""
+"""Votes and certificates: who agreed to what, and the proof that enough did (docs/reference/protocol/consensus.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The operations of the securities market, by subject. Their forms: docs/operations.md."""
+"""The operations of the securities market, by subject. Their forms: docs/reference/operations.md."""
 
 from __future__ import annotations
 

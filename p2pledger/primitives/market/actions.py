@@ -1,6 +1,6 @@
 """Corporate actions: what an instrument pays to those who hold it, announced, paid in, and paid out by the ledger.
 
-Rules: ``corporate_actions/servicing.py``; codes and forms: docs/operations.md.
+Rules: ``corporate_actions/servicing.py``; codes and forms: docs/reference/operations.md.
 """
 
 from __future__ import annotations
@@ -122,7 +122,7 @@ class ServiceBond(Operation):
     asset: AssetName
     per: Amount
     terms: Annotated[bytes, within(1, 4_096)]
-    """Their canonical bytes (docs/contracts.md)."""
+    """Their canonical bytes (docs/market/contracts.md)."""
     record_days: Annotated[int, within(1, 30)] = 1
     """So many business days before a payment is its record day."""
     rounding: Rounding = Rounding.DOWN

@@ -1,4 +1,4 @@
-"""What a proposal can change (docs/governance.md). A change is the canonical array `[code, field, ...]`.
+"""What a proposal can change (docs/operating/governance.md). A change is the canonical array `[code, field, ...]`.
 
 None of them names a holding or a block: that is why no vote undoes what is final.
 """

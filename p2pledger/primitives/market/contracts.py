@@ -1,6 +1,6 @@
 """Contracts on the ledger: what two parties agree on, what secures it, and the rates and prices that it is told.
 
-Rules: ``contracts/rules.py``; codes and forms: docs/operations.md. What the terms of a contract
+Rules: ``contracts/rules.py``; codes and forms: docs/reference/operations.md. What the terms of a contract
 are, and what follows from them, is in ``p2pledger/contracts``.
 """
 
@@ -40,7 +40,7 @@ class AgreeContract(Operation):
     other: Account
     salt: Salt
     terms: Annotated[bytes, within(1, 4_096)]
-    """Their canonical bytes (docs/contracts.md)."""
+    """Their canonical bytes (docs/market/contracts.md)."""
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
     """Who is believed about prices and rates: the next one where those before him are silent."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0

@@ -1,6 +1,6 @@
 """Credit before the trade: limits that trades use, and units that are set aside for a venue.
 
-Rules: ``credit/rules.py``; the manual: docs/credit.md.
+Rules: ``credit/rules.py``; the manual: docs/market/credit-limits.md.
 """
 
 from __future__ import annotations

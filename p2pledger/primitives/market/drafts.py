@@ -1,6 +1,6 @@
 """Drafts on the ledger: operations that wait until each account has signed, or until a deadline.
 
-Rules: ``drafts/rules.py``; the manual: docs/keys.md.
+Rules: ``drafts/rules.py``; the manual: docs/integrating/keys.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Operations of instruments: what one is, whether it is active, where it trades, and who may hold it.
 
 An asset becomes an *instrument* when its depository describes it. Rules, in ``ledger/market/conditions/``:
-``instruments/listing.py`` and ``holders.py``; codes and forms: docs/operations.md.
+``instruments/listing.py`` and ``holders.py``; codes and forms: docs/reference/operations.md.
 """
 
 from __future__ import annotations

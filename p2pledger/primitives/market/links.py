@@ -1,6 +1,7 @@
 """Operations between registers: standing links, crossings, and the reconciliation of mirrors.
 
-Rules, in ``ledger/market/``: ``links/rules.py`` and ``instruments/mirrors.py``; codes and forms: docs/operations.md.
+Rules, in ``ledger/market/``: ``links/rules.py`` and ``instruments/mirrors.py``; codes and forms:
+docs/reference/operations.md.
 """
 
 from __future__ import annotations

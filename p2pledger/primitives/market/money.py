@@ -2,7 +2,7 @@
 
 *Base money* is the central bank's own. *Bank money* is a promise of one bank and an asset of its own: ``CNY@ICBC`` and
 ``CNY@CCB`` are two. Rules, in ``ledger/market/``: ``conditions/money.py`` and ``payments/rules.py``; codes and
-forms: docs/operations.md.
+forms: docs/reference/operations.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Netting: how a market settles, who its members are, what covers their debts, and what happens when one fails.
 
-A *market* is the calendar that its instructions name. Rules: ``ledger/market/dealings/netting/``; docs/netting.md.
+A *market* is the calendar that its instructions name. Rules: ``ledger/market/dealings/netting/``;
+docs/market/netting.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Operations of authority: an order over holdings, and the appeal of whom it concerns.
 
-Rules: ``orders/rules.py``; codes and forms: docs/operations.md; what each power does to units in
-each bucket: docs/orders.md.
+Rules: ``orders/rules.py``; codes and forms: docs/reference/operations.md; what each power does to units in
+each bucket: docs/market/regulatory-orders.md.
 
 A moment named ``until`` or ``expires`` is the last at which something holds; 0 is without end.
 """

@@ -1,6 +1,6 @@
 """Key recovery: guardians or two regulators give an account new keys, after a time lock.
 
-Rules: ``recovery/rules.py``; the manual: docs/keys.md.
+Rules: ``recovery/rules.py``; the manual: docs/integrating/keys.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Repos and pledges: a master agreement between two accounts, the trades under it, and their life-cycle events.
 
-Rules: ``ledger/market/dealings/repo/``; codes and forms: docs/operations.md. The *seller* gives collateral and owes
-cash, the *buyer* is secured. That holds for pledges too.
+Rules: ``ledger/market/dealings/repo/``; codes and forms: docs/reference/operations.md. The *seller* gives collateral
+and owes cash, the *buyer* is secured. That holds for pledges too.
 """
 
 from __future__ import annotations

@@ -86,7 +86,7 @@ def operation_kind(name: str) -> type[Operation]:
     """The operation of this name; a dash is as good as an underscore. InvalidInput ``unknown_operation``."""
     found = NAMES.get(name.replace("-", "_"))
     if found is None:
-        hint = meant(name.replace("-", "_"), NAMES) or "docs/operations.md has them all"
+        hint = meant(name.replace("-", "_"), NAMES) or "docs/reference/operations.md has them all"
         raise InvalidInput(f"{name!r} is no operation", hint=hint, code="unknown_operation")
     return found
 

@@ -1,4 +1,5 @@
-"""What a node tells about limits and committed positions, and its answer to pre-trade checks (docs/credit.md)."""
+"""What a node tells about limits and committed positions, and its answer to pre-trade checks
+(docs/market/credit-limits.md)."""
 
 from __future__ import annotations
 

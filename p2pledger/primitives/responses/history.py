@@ -1,4 +1,4 @@
-"""What the index of a node keeps of each final block, and what it answers (docs/protocol.md, section 10.3).
+"""What the index of a node keeps of each final block, and what it answers (docs/reference/protocol/queries.md).
 
 An *entry* says one thing that happened to an account: units moved, or a dealing (an instruction, offer, payment, escrow
 or order) changed. It names its transaction by its number in the block, from 1 on; 0 is what fell due.

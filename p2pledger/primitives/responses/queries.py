@@ -1,4 +1,4 @@
-"""What a node answers to the questions of a client (docs/protocol.md, section 10): one record for each kind.
+"""What a node answers to the questions of a client (docs/reference/protocol/queries.md): one record for each kind.
 
 The node makes them (``network/queries.py``), the client gets them (``api/questions.py``); their fields are the array
 between the two. Views have answers of their own, whose bytes are versioned: ``views.py``.
@@ -265,7 +265,7 @@ class SimulationAnswer(Reply):
 @dataclass(frozen=True, slots=True)
 class RowAnswer(Reply):
     """A row and what proves it: ``proof`` under the state root that ``block`` certifies, which ``finalisation`` makes
-    final. Bytes as in docs/protocol.md, sections 6 to 8."""
+    final. Bytes as in docs/reference/protocol/README.md."""
 
     height: int
     value: bytes | None

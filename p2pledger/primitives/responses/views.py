@@ -1,7 +1,7 @@
 """Statements: what a node answers who is asked for a view of the market (``overview/views.py``).
 
 Each is a frozen dataclass whose fields are its array on the wire, behind its version (``schema/forms.py``;
-docs/protocol.md, section 10.1). Amounts are in smallest units, times are milliseconds.
+docs/reference/protocol/queries.md). Amounts are in smallest units, times are milliseconds.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A trail as a file that anybody checks offline, knowing only the hash of the genesis (docs/history.md).
+"""A trail as a file that anybody checks offline, knowing only the hash of the genesis (docs/integrating/history.md).
 
 The file is a sequence of records, each behind its length in 4 bytes, so neither side holds it in memory:
 

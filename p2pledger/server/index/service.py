@@ -1,4 +1,4 @@
-"""Answers questions about the past from the index (docs/protocol.md, section 10.3).
+"""Answers questions about the past from the index (docs/reference/protocol/queries.md).
 
 Clients come over sessions of the same kind as to the node, and are let in by the same rules. Who may read what of an
 account decides ``Reader`` (``ledger/market/reading/readers.py``), by the newest state of the index.

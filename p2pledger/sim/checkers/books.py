@@ -1,4 +1,5 @@
-"""A second ledger, written from docs/protocol.md alone: what the final blocks mean, according to somebody else.
+"""A second ledger, written from docs/reference/protocol/README.md alone: what the final blocks mean, according to
+somebody else.
 
 Plain dictionaries, one transaction after the other, no tree, no shortcuts. ``replay`` reads the final chain from its
 bytes and computes every receipt, every state root and every receipts root on its own.
@@ -59,7 +60,7 @@ def list_root(leaves: list[bytes]) -> bytes:
 
 
 def table_root(number: int, rows: list[tuple[bytes, bytes]]) -> bytes:
-    """The crit-bit tree of a table, top down over its sorted rows (docs/protocol.md, section 7)."""
+    """The crit-bit tree of a table, top down over its sorted rows (docs/reference/protocol/state.md)."""
     if not rows:
         return bytes(32)
 
@@ -204,7 +205,7 @@ class Books:
     def _has_room(self, asset: bytes, account: bytes, amount: int) -> bool:
         return sum(self.holdings.get((asset, account), (0, 0))) + amount < LIMIT
 
-    # Execution, section 4.1
+    # Execution (docs/reference/protocol/transactions.md)
 
     def execute_block(self, header: Any, transactions: Iterable[tuple[Any, Any]]) -> list[tuple[bytes, int, int]]:
         """The receipts (id, code, operation) of a block's signed transactions, in order."""
@@ -233,7 +234,7 @@ class Books:
         return receipts
 
     def _expire_offers(self) -> None:
-        """Section 4.4: what is due by the time of the block, in its order, as far as the budget of a block goes."""
+        """Run the scheduled tasks that are due by the block's time, in order, within the block's budget."""
         due = sorted((row[6] + 1, name) for name, row in self.offers.items() if row[6] < self.time_ms)
         for _, name in due[: self.parameters[28]]:
             account, asset, amount, _, _, lots = self.offers.pop(name)[:6]
@@ -519,7 +520,7 @@ class Books:
         key: bytes = self.seats_of(epoch)[signer][0]
         return key
 
-    # The state, section 7
+    # The state (docs/reference/protocol/state.md)
 
     def tables(self) -> list[list[tuple[bytes, bytes]]]:
         """The rows of the tables, as they must stand in the state of a node."""

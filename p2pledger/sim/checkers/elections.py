@@ -1,4 +1,5 @@
-"""Who may write which block, worked out a second time from docs/protocol.md, sections 7.1 and 8.1, and nothing else.
+"""Who may write which block, worked out a second time from docs/reference/protocol/chain-engines.md and consensus.md,
+and nothing else.
 
 Each class keeps the rows of one engine in plain numbers, says whether a block is by somebody who may produce it, and
 follows it. Nothing is shared with the ledger or the engines, so one mistake would have to be made twice.
@@ -59,7 +60,7 @@ class Election(Protocol):
 
 
 def lwma(window: list[tuple[int, int]], interval: int, size: int) -> int:
-    """The formula of section 7.1, with every imaginary block written out."""
+    """The protocol's formula, with every imaginary block written out."""
     intervals = [interval] * (size - len(window) + 1)
     difficulties = [window[0][1]] * len(intervals)
     for (before, _), (after, difficulty) in pairwise(window):
@@ -288,7 +289,7 @@ class Delegation:
         self.opened, self.past = now.opened, now.past
 
 
-# Evidence, section 8.1
+# Evidence (docs/reference/protocol/consensus.md)
 
 
 def contradiction(

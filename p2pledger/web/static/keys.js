@@ -36,7 +36,7 @@ async function signerOf(file) {
   throw new Problem({ code: "bad_key_file", detail: file.name });
 }
 
-/** Takes a key file, and reads from then on with a token that it has signed (docs/http.md). */
+/** Takes a key file, and reads from then on with a token that it has signed (docs/integrating/http-api.md). */
 export async function signIn(file) {
   const found = await signerOf(file);
   signOut();

@@ -51,7 +51,7 @@ from tests.ledger.market.trading import dvp, lock, matched, offer, settle
 
 ALICE, BOB, CSDC = account("alice"), account("bob"), account("csdc")
 UNITS, PRICE = 400, 4_000
-DOCUMENT = Path(__file__).resolve().parents[3] / "docs" / "orders.md"
+DOCUMENT = Path(__file__).resolve().parents[3] / "docs/market/regulatory-orders.md"
 
 
 @dataclass

@@ -9,7 +9,7 @@ from p2pledger.ledger.market.conditions.rulebook import ARTICLES, BOOK, Article,
 from p2pledger.ledger.rule import MOST_RULE_BYTES
 from p2pledger.primitives.chain.transactions import OPERATIONS
 
-PROTOCOL = Path(__file__).resolve().parents[3] / "docs" / "protocol.md"
+PROTOCOL = Path(__file__).resolve().parents[3] / "docs/reference/protocol/instruments.md"
 
 
 def test_every_operation_stands_under_exactly_one_article() -> None:
@@ -33,7 +33,7 @@ def test_there_is_no_operation_without_a_code() -> None:
 
 
 def test_the_protocol_prints_the_rulebook() -> None:
-    section = PROTOCOL.read_text(encoding="utf-8").split("#### 4.3.2")[1].split("#### 4.3.3")[0]
+    section = PROTOCOL.read_text(encoding="utf-8")
     printed = [
         (name, tuple(operations.split(", ")), frozenset(who.split(", ")), fixed)
         for name, operations, who, fixed in re.findall(

@@ -10,7 +10,7 @@ import pytest
 
 from p2pledger.primitives.market.lookalikes import LATIN, name_is_clean, skeleton, skeleton_key
 
-PROTOCOL = Path(__file__).resolve().parents[3] / "docs" / "protocol.md"
+PROTOCOL = Path(__file__).resolve().parents[3] / "docs/reference/protocol/instruments.md"
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_what_cannot_be_seen_or_read_is_no_name(text: str) -> None:
 
 
 def test_the_protocol_prints_the_table() -> None:
-    section = PROTOCOL.read_text(encoding="utf-8").split("#### 4.3.2")[1].split("#### 4.3.3")[0]
+    section = PROTOCOL.read_text(encoding="utf-8")
     printed = {
         int(code, 16): letter
         for letter, codes in re.findall(r"^([a-z0-9])  ([0-9A-F ]+)$", section, re.MULTILINE)

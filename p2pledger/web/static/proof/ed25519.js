@@ -1,4 +1,4 @@
-// Checks Ed25519 signatures as the ledger does: by the rules of ZIP 215 (docs/protocol.md, section 2).
+// Checks Ed25519 signatures as the ledger does: by the rules of ZIP 215 (docs/reference/protocol/encoding.md).
 //
 // It only checks. Nothing here is secret, so it need not take the same time for every input.
 

@@ -1,4 +1,4 @@
-// Checks a file that proves a block final, from the genesis alone (docs/protocol.md, section 8.3).
+// Checks a file that proves a block final, from the genesis alone (docs/reference/protocol/proofs.md).
 //
 // Headers lead from the block in question up to one that a certificate names; a quorum of the validators of its epoch has
 // signed that one. The validators of epochs 0 and 1 stand in the genesis. For each later epoch a *turn* shows them in a

@@ -1,4 +1,4 @@
-// Checks a file that proves what an account held after one block (docs/protocol.md, section 8.3.1).
+// Checks a file that proves what an account held after one block (docs/reference/protocol/proofs.md).
 
 import { hexOf, join } from "./bytes.js";
 import { Fields } from "./fields.js";

@@ -1,4 +1,5 @@
-// Canonical MessagePack, as everything on the ledger is written (docs/protocol.md, section 1): one value, one encoding.
+// Canonical MessagePack, as everything on the ledger is written (docs/reference/protocol/encoding.md): one value, one
+// encoding.
 //
 // Integers are BigInt, bytes Uint8Array, arrays Array, text String. Whatever could have been written shorter, has bytes
 // behind it or is of another type is refused, so nobody can show two files for one thing.

@@ -1,4 +1,4 @@
-/** Why a proof shows nothing: `code` is one of those in docs/protocol.md, section 8.3. */
+/** Why a proof shows nothing: `code` is one of those in docs/reference/protocol/proofs.md. */
 export class Refused extends Error {
   constructor(code, sentence) {
     super(sentence);

@@ -1,4 +1,4 @@
-// Proves one row of the ledger's state, or that it is not there, under a state root (docs/protocol.md, section 7).
+// Proves one row of the ledger's state, or that it is not there, under a state root (docs/reference/protocol/state.md).
 
 import { ascii, equal, join } from "./bytes.js";
 import { Fields } from "./fields.js";

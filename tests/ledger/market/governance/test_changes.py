@@ -148,7 +148,7 @@ def test_a_trial_goes_through_no_assets_and_no_accounts():
 
 
 def test_the_manual_lists_the_changes_by_code_with_their_fields():
-    page = (Path(__file__).parents[4] / "docs" / "governance.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[4] / "docs/operating/governance.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| `(\w+_\w+)` \|([^|]*)\| ([^|]+) \|[^|]+\|$", page, re.M)
     for (name, fields, questions), (_, kind) in zip(rows, sorted(to.CHANGES.items()), strict=True):
         assert (name, questions) == (to.change_name(kind), ", ".join(one.name.lower() for one in kind.asks))

@@ -1,4 +1,4 @@
-"""Governance: how the members change the network by vote (docs/governance.md). Nothing here moves a unit.
+"""Governance: how the members change the network by vote (docs/operating/governance.md). Nothing here moves a unit.
 
 count.py     from ballots to an outcome; it knows no state
 rows.py      proposals, ballots, voting rules and the operator in the state

@@ -1,4 +1,4 @@
-"""Netting (docs/netting.md).
+"""Netting (docs/market/netting.md).
 
 cycles.py      the rows of a cycle: its instructions, and the net of each account in each asset
 admission.py   which instructions enter a cycle

@@ -61,8 +61,8 @@ class OrderRule:
                 target outside the scope; an asset if there is a quantity. *release*: the order that it lifts, which
                 stands, and no terms of its own.
                 A moment of expiry, and one until which it can be appealed against, to come or 0.
-    changes     each unit in its scope as the table of powers says (docs/orders.md); the order; flags of the accounts,
-                or the asset, that it reaches, as long as it does; its expiry in the queue
+    changes     each unit in its scope as the table of powers says (docs/market/regulatory-orders.md); the order; flags
+                of the accounts, or the asset, that it reaches, as long as it does; its expiry in the queue
     refuses     not_permitted, second_approver, identifier_used, order_expired, bad_order (naming what does not fit),
                 unknown_party, unknown_account, unknown_asset, unknown_order, order_ended, out_of_reach (naming bucket
                 and power), order_short, order_too_wide

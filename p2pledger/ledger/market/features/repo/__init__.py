@@ -1,4 +1,4 @@
-"""Repos and pledges under a master agreement (docs/repo.md). Each file imports only from those above it.
+"""Repos and pledges under a master agreement (docs/market/repos.md). Each file imports only from those above it.
 
 rows        agreements, repos and debts in the table REPOS
 deadlines   when the ledger tries again, and when being late becomes a default

@@ -1,0 +1,60 @@
+"""Links between documents resolve, and so do the pages that source files cite."""
+
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+REPOSITORY = Path(__file__).resolve().parent.parent
+DOCS = REPOSITORY / "docs"
+PAGES = sorted([*REPOSITORY.glob("*.md"), *DOCS.rglob("*.md"), REPOSITORY / "benchmarks/README.md"])
+SOURCE_SUFFIXES = {".py", ".pyi", ".pyx", ".pxd", ".c", ".h", ".js", ".html", ".toml", ".sh"}
+
+
+def name_of(path: Path) -> str:
+    return path.relative_to(REPOSITORY).as_posix()
+
+
+@cache
+def prose(page: Path) -> str:
+    """The text of a page without its code blocks."""
+    return re.sub(r"^```.*?^```$", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
+
+
+@cache
+def anchors(page: Path) -> set[str]:
+    """The anchors of a page's headings, as GitHub derives them."""
+    titles = re.findall(r"^#+ (.*)$", prose(page), flags=re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
+
+
+def links(page: Path) -> list[tuple[Path, str]]:
+    """The file and the anchor of each relative link."""
+    targets = [target for target in re.findall(r"\]\(([^)\s]+)\)", prose(page)) if not re.match(r"\w+:", target)]
+    parts = [target.partition("#") for target in targets]
+    return [((page.parent / name).resolve() if name else page, anchor) for name, _, anchor in parts]
+
+
+def exists(file: Path, anchor: str) -> bool:
+    return file.exists() and (not anchor or anchor in anchors(file))
+
+
+@pytest.mark.parametrize("page", PAGES, ids=name_of)
+def test_links_resolve(page: Path) -> None:
+    assert [f"{file}#{anchor}" for file, anchor in links(page) if not exists(file, anchor)] == []
+
+
+def test_cited_pages_exist() -> None:
+    """Docstrings, comments, help texts and error hints cite a page by its path from the root of the repository."""
+    sources = [*PAGES, REPOSITORY / "Makefile", *REPOSITORY.glob("deploy/*")]
+    for folder in "p2pledger", "tests", "benchmarks":
+        sources += [path for path in (REPOSITORY / folder).rglob("*") if path.suffix in SOURCE_SUFFIXES]
+    missing = [
+        f"{name_of(source)}: {cited[0]}"
+        for source in sources
+        if source.name != "_core.c"  # Cython's output, which may be out of date
+        for cited in re.finditer(r"(?<![\w/])(docs/[\w/-]+\.md)(?:#([\w-]+))?", source.read_text(encoding="utf-8"))
+        if not exists(REPOSITORY / cited[1], cited[2])
+    ]
+    assert missing == []
