@@ -166,7 +166,7 @@ def submit(
     from p2pledger.cluster.approving import require_network
     from p2pledger.cluster.remote import Remote
     from p2pledger.cluster.rules import lay_out, require_quorum, rules_standing
-    from p2pledger.primitives.chain.activation import FIRST_RULES
+    from p2pledger.primitives.chain.versions import Gate
     from p2pledger.server.rules_file import RulesProposal
 
     remote = Remote(directory)
@@ -174,7 +174,7 @@ def submit(
     require_network(proposal, file, remote.consortium)
     operation = proposal.operation()
     standing: RulesStanding = trio.run(rules_standing, remote, node)
-    if standing.in_force > FIRST_RULES:
+    if Gate.ACTIVATION_BY_OPERATION.applies(standing.in_force):
         send(
             remote,
             [remote.payer(payer or "CCDC")],

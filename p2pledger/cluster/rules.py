@@ -13,6 +13,7 @@ from p2pledger.ledger.tables import Table, ValidatorsRow
 from p2pledger.primitives.chain.activation import FIRST_RULES, rules_message
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.server.rules_file import RULES_FILE, RulesProposal
 
@@ -40,11 +41,11 @@ async def rules_standing(remote: Remote, node: str = "") -> RulesStanding:
         if height:
             in_force = Block.decode((await client.block(height)).block).header.protocol_version
         activated: dict[int, int] = {}
-        if in_force > FIRST_RULES:  # under the first version there is nothing in it, and older nodes do not know it
+        if Gate.ACTIVATION_BY_OPERATION.applies(in_force):  # Older nodes do not know the table.
             _, found = await table_rows(client, (Table.RULES,))
             rows = found[Table.RULES].items()
             activated = {int.from_bytes(key, "big"): RulesRow.decode(data).epoch for key, data in rows}
-    if in_force == FIRST_RULES:
+    if not Gate.ACTIVATION_BY_OPERATION.applies(in_force):
         for path in sorted(remote.directory.glob(f"nodes/*/{RULES_FILE}")):
             proposal = RulesProposal.load(path)
             activated.setdefault(proposal.version, proposal.epoch)

@@ -131,7 +131,7 @@ class Gateway:
         operations: list[Operation] = [instruct]
         if request.pays and instruct.legs[-1].giver != instruct.by:
             operations.append(Affirm(instruct.id, instruct.legs[-1].giver, instruct.digest))
-        if request.allows_parts is not None and self.rules_version >= AllowPartial.rules_version:
+        if request.allows_parts is not None and AllowPartial.exists_in(self.rules_version):
             own = dict.fromkeys([instruct.by, instruct.legs[-1].giver] if request.pays else [instruct.by])
             operations += [AllowPartial(account, request.allows_parts, instruct.id) for account in own]
         if request.on_hold:

@@ -25,6 +25,7 @@ from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import ParameterRow, Table, parameter_key
 from p2pledger.primitives.chain.parameters import MOST_BLOCK_BATCHES, Parameters
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import DUE_WORK, LEAST_BLOCK_WORK
 from p2pledger.primitives.reasons import Reason
 
@@ -69,8 +70,6 @@ KEYS: Final[Mapping[str, bytes]] = MappingProxyType(
 """Name of a parameter -> its key in table PARAMETERS."""
 
 _NOTHING_VOTED: Final = CapacityTerms()
-_VOTED_SINCE: Final = 4
-"""The first rules version under which parameters can change."""
 _MOST_BLOCK_BYTES: Final = 64 * 1_048_576
 _BYTES_PER_MS: Final = 49_152
 """Bytes of plain trades that the core executes in a millisecond, over a million accounts."""
@@ -119,7 +118,7 @@ def capacity_terms(state: Readable) -> CapacityTerms:
 
 def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chainspec:
     """The chainspec of a genesis, with the parameters that govern the block above this state."""
-    if rules_version < _VOTED_SINCE:
+    if not Gate.VOTED_PARAMETERS.applies(rules_version):
         return spec
     return replace(spec, parameters=parameters_in_force(state))
 

@@ -12,6 +12,7 @@ from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.tables import Account, Asset
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import MOST_RULE_BYTES, Reason, sentence_of
@@ -38,13 +39,17 @@ OperationT = TypeVar("OperationT", bound=tx.Operation, contravariant=True)
 class BlockContext:
     """Where a transaction is executed, beside the state: all that the rules may depend on.
 
-    A rule that does something else from a rules version on asks for ``rules_version``.
+    A rule that differs by rules version asks ``has``.
     """
 
     height: int
     time_ms: int
     spec: Chainspec
     rules_version: int = FIRST_RULES
+
+    def has(self, gate: Gate) -> bool:
+        """Return whether the block's rules version has this difference."""
+        return self.rules_version >= gate.since
 
 
 class Refused(InvalidInput):

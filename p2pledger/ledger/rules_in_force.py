@@ -25,13 +25,13 @@ from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.seat_rules import EPOCHS_AHEAD, approving_weight
 from p2pledger.ledger.tables import Table, TableRow
 from p2pledger.primitives.chain.activation import (
-    FIRST_RULES,
     NEWEST_RULES,
     RULES_VERSIONS,
     ActivateRules,
     rules_message,
 )
 from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.primitives.reasons import Reason
 
@@ -83,8 +83,8 @@ def rules_after(
         return parent.protocol_version
     due = [version for version, since in activations(state).items() if since <= beginning]
     version = max([parent.protocol_version, *due])
-    if version == FIRST_RULES and signed is not None and signed.epoch <= beginning:
-        if signed.version > FIRST_RULES and is_approved(signed, state, ending, spec):
+    if not Gate.ACTIVATION_BY_OPERATION.applies(version) and signed is not None and signed.epoch <= beginning:
+        if signed.version > version and is_approved(signed, state, ending, spec):
             return signed.version
     return version
 
@@ -95,7 +95,7 @@ def may_follow(header: Header, parent: Header, state: Readable, spec: Chainspec)
     if header.protocol_version == rules_after(parent, state, spec):
         return True
     begins_epoch = spec.epoch_of(header.height) > spec.epoch_of(parent.height)
-    return begins_epoch and parent.protocol_version == FIRST_RULES
+    return begins_epoch and not Gate.ACTIVATION_BY_OPERATION.applies(parent.protocol_version)
 
 
 def require_known(version: int, height: int) -> None:
@@ -112,7 +112,7 @@ def require_known(version: int, height: int) -> None:
 def next_activation(state: Readable, present: int, signed: ActivateRules | None = None) -> tuple[int, int] | None:
     """(version, epoch) of the next rules version above the ``present`` one; None where none is activated."""
     known = activations(state)
-    if present == FIRST_RULES and signed is not None:
+    if not Gate.ACTIVATION_BY_OPERATION.applies(present) and signed is not None:
         known.setdefault(signed.version, signed.epoch)
     return min(((version, epoch) for version, epoch in known.items() if version > present), default=None)
 

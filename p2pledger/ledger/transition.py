@@ -56,6 +56,7 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -335,7 +336,7 @@ def _execute_one(
 def _is_duty(state: Readable, transaction: Transaction, place: BlockContext) -> bool:
     """Whether a validator's node attests or reports. No fee may silence it, and its key may have no money."""
     first, *others = transaction.operations
-    if place.rules_version < AttestLatency.rules_version or others or not isinstance(first, AttestLatency | Report):
+    if not place.has(Gate.FREE_VALIDATOR_REPORTS) or others or not isinstance(first, AttestLatency | Report):
         return False
     seats = Books(state).validators_in_force(place.spec.epoch_of(place.height)).members
     return any(account_of_key(seat.key) == transaction.fee_payer for seat in seats)

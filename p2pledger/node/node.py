@@ -55,10 +55,10 @@ from p2pledger.node.turns import TurnRecorder
 from p2pledger.node.voting import Voting
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord, Record
 from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import NO_FAULTS, Faults
@@ -635,7 +635,7 @@ class Node:
     def _report(self, evidence: consensus.Evidence) -> None:
         """Let the ledger know who has contradicted itself."""
         if self.takes_submissions:
-            is_free = self._has_seat and self.final_block.header.protocol_version >= AttestLatency.rules_version
+            is_free = self._has_seat and Gate.FREE_VALIDATOR_REPORTS.applies(self.final_block.header.protocol_version)
             fee = 0 if is_free else self.parameters.least_fee
             report = self._reports.report(evidence.first, evidence.second, self.final_height, fee)
             if report is not None:

@@ -27,8 +27,9 @@ from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
 from p2pledger.node.chain import Entry
 from p2pledger.node.effects import Halt
 from p2pledger.node.outbox import Outbox
-from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS, ActivateRules
+from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS, ActivateRules
 from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import NodeStopped
 
 __all__ = ["Rules"]
@@ -82,7 +83,7 @@ class Rules:
         assert parent.outcome is not None
         if not may_follow(header, parent.block.header, parent.outcome.version, self._spec):
             return False
-        if version == FIRST_RULES:
+        if not Gate.ACTIVATION_BY_OPERATION.applies(version):
             return True
         if self._spec.engine == "simplex":
             return False

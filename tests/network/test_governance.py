@@ -7,7 +7,7 @@ import pytest
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.governance.rows import proposal_of
 from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity, SessionOpened
-from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SetPolicy, SignedTransaction
@@ -86,13 +86,13 @@ class Upgrading(SmallNetwork):
     old = (3,)
 
     def step(self, number, event):
-        with rules_known((1, 3, 4) if number in self.old else (1, 3, 4, 5)):
+        with rules_known(RULES_VERSIONS if number in self.old else (*RULES_VERSIONS, NEWEST_RULES + 1)):
             super().step(number, event)
 
 
 def test_juno_964_an_old_validator_halts_at_the_voted_height_however_often_it_is_started():
     network = network_of(kind=Upgrading)
-    made = vote_on(network, to.ActivateRules(5), run_ms=5_000)
+    made = vote_on(network, to.ActivateRules(NEWEST_RULES + 1), run_ms=5_000)
     first = line_of(network, made).effective_height
     assert [number for number, log in network.logs if log.event == "unknown_rules_ahead"] == [3]
     assert line_of(network, vote_on(network, NOTE, run_ms=10_000)).enacted_height > first, "the others go on"
@@ -104,7 +104,7 @@ def test_juno_964_an_old_validator_halts_at_the_voted_height_however_often_it_is
     assert len(network.halted) >= 5
     for number, halt in network.halted:
         assert (number, halt.code) == (3, "unknown_rules")
-        assert f"height {first} is executed by rules version 5" in halt.sentence
+        assert f"height {first} is executed by rules version {NEWEST_RULES + 1}" in halt.sentence
     network.old = ()
     network.crash(3)
     network.restart(3)

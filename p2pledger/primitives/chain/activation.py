@@ -1,4 +1,4 @@
-"""Versions of the rules: which exist, and how a quorum of validators puts the next one into force.
+"""Activation: how a quorum of validators puts the next rules version (``versions.py``) into force.
 
 What a block does is decided by the rules version in its header (``Header.protocol_version``). Each genesis has
 a first one; those of 8b1b3a8 have version 1. Whatever changes what a block does is a new version. The old ones stay
@@ -6,8 +6,7 @@ executable: who joins a network executes its chain from the beginning.
 
 An *activation* names a version, the epoch with whose first block it comes into force, and the approvals of validators.
 The first one travels as a file that each node reads, since version 1 has no operation for it; from version 3 on it is
-the operation ``ActivateRules``. There is no version 2: test vectors that others may hold name it as
-unknown.
+the operation ``ActivateRules``.
 """
 
 from __future__ import annotations
@@ -16,6 +15,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.hashing import RULES_TAG
 from p2pledger.primitives.keys import Keypair
@@ -24,11 +24,6 @@ from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
 
 __all__ = ["FIRST_RULES", "NEWEST_RULES", "RULES_VERSIONS", "ActivateRules", "may_exist", "rules_message"]
 
-RULES_VERSIONS: Final = (1, 3, 4)
-"""The rules versions that this program can execute, ascending."""
-FIRST_RULES: Final = RULES_VERSIONS[0]
-"""The rules version of every genesis that names none."""
-NEWEST_RULES: Final = RULES_VERSIONS[-1]
 _MOST_APPROVALS: Final = 1_024
 
 

@@ -32,6 +32,7 @@ from p2pledger.primitives.chain.activation import FIRST_RULES, RULES_VERSIONS
 from p2pledger.primitives.chain.blocks import Block, genesis_block
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
@@ -62,8 +63,7 @@ ROLES: Final = (
 )
 _MAX_NAME_BYTES: Final = 200
 _MAX_FIRST_NAME_BYTES: Final = 64
-"""Under the rules before ``_LONG_NAMES_SINCE``."""
-_LONG_NAMES_SINCE: Final = 4
+"""Without ``Gate.LONG_GENESIS_NAMES``."""
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 
 
@@ -143,7 +143,7 @@ class Genesis:
             hint = "Install a newer one"
             raise BadConfiguration(f"the genesis begins with rules version {self.rules}", why=why, hint=hint)
         _ = self.validator_set
-        most = _MAX_NAME_BYTES if self.rules >= _LONG_NAMES_SINCE else _MAX_FIRST_NAME_BYTES
+        most = _MAX_NAME_BYTES if Gate.LONG_GENESIS_NAMES.applies(self.rules) else _MAX_FIRST_NAME_BYTES
         texts = [(member.name, most) for member in self.members]
         texts += [(text, _MAX_FIRST_NAME_BYTES) for text in (self.name, *(seat.name for seat in self.validators))]
         for text, limit in [*texts, *((register.title, most) for register in self.registers)]:
@@ -217,7 +217,7 @@ class Genesis:
         return Validators.of(0, self.validators)
 
     def encode(self) -> bytes:
-        later = self.rules > FIRST_RULES
+        later = Gate.VERSION_IN_GENESIS.applies(self.rules)
         return encode(
             [
                 2 if later else 1,

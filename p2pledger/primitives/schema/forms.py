@@ -584,6 +584,11 @@ class Operation(Formed):
         """An encoded array with the fields that it leaves out."""
         return values
 
+    @classmethod
+    def exists_in(cls, rules_version: int) -> bool:
+        """Return whether this rules version has the operation, at least with its first schema."""
+        return cls.rules_version <= rules_version
+
     def needed_rules(self) -> int:
         """The rules version that a block needs to hold this operation."""
         if self.grown == self.rules_version:

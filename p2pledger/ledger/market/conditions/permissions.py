@@ -372,7 +372,7 @@ def _require_permission(books: Books, name: str) -> Permission:
 def _require_sound(books: Books, operation: SetPermission, rules_version: int, *, is_new: bool) -> None:
     for code in operation.operations:
         kind = OPERATIONS.get(code)
-        of_market = code >= _FIRST_MARKET_CODE and kind is not None and kind.rules_version <= rules_version
+        of_market = code >= _FIRST_MARKET_CODE and kind is not None and kind.exists_in(rules_version)
         if code not in PLAIN and not (of_market and not article_of(code).fixed):
             raise Refused(Reason.BAD_PERMISSION, rule=f"operation {code}")
     if operation.until_ms and operation.until_ms < operation.from_ms:

@@ -63,7 +63,7 @@ def _validators(read: Reading) -> Iterator[RuleLine]:
 
 
 def _voting(read: Reading) -> Iterator[RuleLine]:
-    if read.place.rules_version < Propose.rules_version:
+    if not Propose.exists_in(read.place.rules_version):
         return
     for question in Question:
         rule = voting_rule(read.books, question)
@@ -95,7 +95,7 @@ def _members(read: Reading) -> Iterator[RuleLine]:
 
 def _articles(read: Reading) -> Iterator[RuleLine]:
     for article in ARTICLES:
-        known = tuple([name for name in article.operations if NAMES[name].rules_version <= read.place.rules_version])
+        known = tuple([name for name in article.operations if NAMES[name].exists_in(read.place.rules_version)])
         if known:
             roles = tuple([role.value for role in as_voted(read.books, article).roles])
             yield _line(

@@ -13,6 +13,7 @@ from p2pledger.ledger.market.conditions.parties import MOST_ACCOUNTS, Owner, Par
 from p2pledger.ledger.market.holdings.flags import set_account_flag
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.ledger.tables import NOBODY, AccountFlag, Party
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.lookalikes import name_is_clean
 from p2pledger.primitives.market.parties import (
     AccountKind,
@@ -47,8 +48,6 @@ _OWNERS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
     }
 )
 """Tier -> the roles of those who may own its accounts."""
-_STRICT_LEI_SINCE: Final = 4
-"""The rules version from which on an LEI has the check digits that its standard gives."""
 _TOP: Final = frozenset({Role.BANK, Role.DEPOSITORY})
 """Roles of those who may keep an account with nobody above."""
 
@@ -110,7 +109,7 @@ def _require_sound(operation: RegisterParty, rules_version: int) -> tuple[str, .
     if RoleNumber.ANYBODY in operation.roles:
         raise Refused(Reason.BAD_PARTY, rule="roles")
     needs_lei = any(role is not Role.INVESTOR for role in roles)
-    is_strict = rules_version >= _STRICT_LEI_SINCE
+    is_strict = Gate.STRICT_LEI.applies(rules_version)
     if (operation.lei or needs_lei) and not lei_is_valid(operation.lei, strict=is_strict):
         raise Refused(Reason.BAD_PARTY, rule="LEI (ISO 17442 check digits)")
     if not country_is_valid(operation.country):

@@ -47,6 +47,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.instructions import (
     AddLegs,
@@ -259,7 +260,9 @@ class CancelRule:
 
 def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """Whether all sides of a venue's failing trade want to cancel it. A venue that only takes a fee is no side."""
-    if place.rules_version < 4 or row.origin is not Origin.VENUE or row.settlement is not Settlement.FAILING:
+    if not place.has(Gate.SIDES_CANCEL_VENUE_TRADE):
+        return False
+    if row.origin is not Origin.VENUE or row.settlement is not Settlement.FAILING:
         return False
     legs = legs_of(books, identifier)
     sides = {leg.giver for leg in legs} | {leg.taker for leg in legs if not same_party(books, leg.taker, row.by)}

@@ -29,6 +29,7 @@ from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Table, TableRow
 from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.making import replace
@@ -357,7 +358,8 @@ def settlement_day(calendar: CalendarRow, day: int, time_ms: int, rules_version:
 
 def day_refused(reason: Reason, calendar: CalendarRow, day: int, time_ms: int, rules_version: int) -> Refused:
     """That a day cannot be. From rules version 4 on the rule names the next one that can."""
-    return Refused(reason, calendar.next_open(day, time_ms) if rules_version >= 4 else calendar.title)
+    names_day = Gate.NEXT_OPEN_DAY_IN_REFUSAL.applies(rules_version)
+    return Refused(reason, calendar.next_open(day, time_ms) if names_day else calendar.title)
 
 
 @lru_cache(maxsize=256)  # Nearly all instructions are for the same few days.

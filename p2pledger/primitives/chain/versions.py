@@ -1,0 +1,45 @@
+"""The rules versions, and a name for each difference between them.
+
+A released version gives the same results for ever. Code whose result differs by version asks for a ``Gate`` and never
+compares version numbers:
+
+    if place.has(Gate.STRICT_LEI): ...              # while a block executes
+    if Gate.STRICT_LEI.applies(rules_version): ...  # anywhere else
+    if (rules_version >= GATE_STRICT_LEI) ...       # in C, from the generated ``numbers.h``
+
+New operations, fields and enumeration members need no gate: their schemas state their versions (``schema/forms.py``).
+"""
+
+from __future__ import annotations
+
+from enum import Enum, unique
+from typing import Final
+
+RULES_VERSIONS: Final = (1, 3, 4, 5)
+"""The rules versions that this program can execute, ascending. Published test vectors use 2 as an unknown version."""
+FIRST_RULES: Final = RULES_VERSIONS[0]
+"""The rules version of every genesis that names none."""
+NEWEST_RULES: Final = RULES_VERSIONS[-1]
+
+
+@unique
+class Gate(Enum):
+    """A difference between rules versions: the first version that has it, and one sentence for the protocol's table."""
+
+    ACTIVATION_BY_OPERATION = 3, "A transaction activates the next rules version, instead of a file on each node."
+    VERSION_IN_GENESIS = 3, "The encoded genesis states its rules version."
+
+    VOTED_PARAMETERS = 4, "Parameters are read from the state, where a vote can change them."
+    LONG_GENESIS_NAMES = 4, "Names of members and titles of registers in a genesis may have 200 bytes instead of 64."
+    STRICT_LEI = 4, "The check digits of an LEI must lie between 02 and 98."
+    NEXT_OPEN_DAY_IN_REFUSAL = 4, "The refusals `bad_value_date` and `late` name the calendar's next open day."
+    SIDES_CANCEL_VENUE_TRADE = 4, "The sides of a venue's failing trade can cancel it without the venue."
+    FREE_VALIDATOR_REPORTS = 4, "A validator pays no fee for a lone latency attestation or report of equivocation."
+
+    def __init__(self, since: int, description: str) -> None:
+        self.since = since
+        self.description = description
+
+    def applies(self, rules_version: int) -> bool:
+        """Return whether this rules version has the difference."""
+        return rules_version >= self.since
