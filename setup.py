@@ -46,8 +46,8 @@ def core_extension() -> Extension:
         link_args += [flag]
     return Extension(
         "p2pledger._core",
-        sources=[CORE_SOURCE, *sorted(glob(f"{NATIVE}/*.c"))],
-        depends=sorted([*glob("p2pledger/*.pxd"), *glob(f"{NATIVE}/*.h")]),
+        sources=[CORE_SOURCE, *sorted(glob(f"{NATIVE}/**/*.c", recursive=True))],
+        depends=sorted([*glob("p2pledger/*.pxd"), *glob(f"{NATIVE}/**/*.h", recursive=True)]),
         include_dirs=[NATIVE],
         extra_compile_args=compile_args,
         extra_link_args=link_args,

@@ -42,7 +42,7 @@ cdef extern from "Python.h":
     void keep_item "PyList_SET_ITEM"(object items, Py_ssize_t at, PyObject *item)
     PyObject *counted "Py_NewRef"(PyObject *item)
 
-cdef extern from "ed25519.h" nogil:
+cdef extern from "crypto/ed25519.h" nogil:
     void p2l_scalar_reduce(uint64_t *scalar, const uint64_t *number)
     void p2l_scalar_accumulate(uint64_t *sum, const uint64_t *z, const uint64_t *scalar)
 

@@ -1,4 +1,4 @@
-"""Ed25519 under ZIP 215 (docs/reference/protocol/encoding.md; native/ed25519.c).
+"""Ed25519 under ZIP 215 (docs/reference/protocol/encoding.md; native/crypto/ed25519.c).
 
 The curve is -x^2 + y^2 = 1 + d x^2 y^2 over the integers modulo p. Points are kept in extended coordinates
 (X : Y : Z : T) with x = X/Z, y = Y/Z, T = XY/Z (Hisil, Wong, Carter, Dawson 2008): the sum formula below is

@@ -1,4 +1,4 @@
-"""Execution of plain transactions (docs/reference/protocol/transactions.md; native/execute.c)."""
+"""Execution of plain transactions (docs/reference/protocol/transactions.md; native/market/execute.c)."""
 
 from bisect import bisect_left
 

@@ -1,4 +1,4 @@
-"""The Merkle trees of RFC 9162, and receipts with their root (native/merkle.c)."""
+"""The Merkle trees of RFC 9162, and receipts with their root (native/crypto/merkle.c)."""
 
 from collections.abc import Sequence
 

@@ -1,5 +1,5 @@
-"""Pre-trade checks in columns (docs/market/credit-limits.md; native/pretrade.c): how much an account can give at a
-venue."""
+"""Pre-trade checks in columns (docs/market/credit-limits.md; native/market/pretrade.c): how much an account can give at
+a venue."""
 
 from p2pledger._reference.execute import TABLE_ACCOUNTS, TABLE_ASSETS, TABLE_HOLDINGS
 from p2pledger._reference.messagepack import Reader

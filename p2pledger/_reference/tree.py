@@ -1,4 +1,4 @@
-"""The state tree (docs/reference/protocol/state.md; native/tree.c).
+"""The state tree (docs/reference/protocol/state.md; native/state/tree.c).
 
 A table is a binary Patricia (crit-bit) tree: a leaf is a key with its value; a branch at bit b has below it exactly the
 keys that agree on their first b bits, those with bit b = 0 on the left. Bits grow on every path downwards, so a path is

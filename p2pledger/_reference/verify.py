@@ -1,4 +1,4 @@
-"""All signatures of scanned columns as one batch (native/verify.c)."""
+"""All signatures of scanned columns as one batch (native/crypto/verify.c)."""
 
 from collections.abc import Callable, Iterable
 

@@ -3,7 +3,7 @@
  * first and always complete. The SHA extensions of x86-64 are a feature of their own: a level above the portable one
  * uses them where they exist. */
 
-#include "ed25519.h"
+#include "crypto/ed25519.h"
 
 #include <stdatomic.h>
 

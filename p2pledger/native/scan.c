@@ -8,7 +8,7 @@
 #include "allocator.h"
 #include "internal.h"
 #include "messagepack.h"
-#include "numbers.h"
+#include "generated/numbers.h"
 
 #include <stdlib.h>
 
@@ -47,8 +47,8 @@ struct later_form {
     uint32_t rules_version; /* the first that has the operation, or this form of one that stands in forms.h too */
     struct form form;
 };
-#include "forms.h"
-#include "forms_later.h"
+#include "generated/forms.h"
+#include "generated/forms_later.h"
 
 /* The form of an operation under rules version 1; NULL if there is none. */
 static const struct form *first_form(uint64_t number)

@@ -18,7 +18,7 @@ KERNELS = {"avx512 with IFMA, emulated": "avx512", "avx512 without IFMA, emulate
 WITH_THEM = [
     "ed25519",
     "ed25519_base",
-    "ed25519_few",
+    "ed25519_sparse",
     "ed25519_keys",
     "ed25519_multiples",
     "ed25519_portable",
@@ -28,7 +28,7 @@ WITH_THEM = [
     "allocator",
 ]
 LEVEL = """
-#include "ed25519.h"
+#include "crypto/ed25519.h"
 const struct p2l_ed25519_kernels *p2l_ed25519_kernels(void) {{ return &p2l_ed25519_{}; }}
 """
 
@@ -79,7 +79,8 @@ def emulated(name: str) -> Emulated:
         pytest.skip("needs gcc on x86-64")
     with tempfile.TemporaryDirectory() as made:
         folder, kernels = Path(made), KERNELS[name]
-        for file in (f"ed25519_{kernels}.c", "ed25519_eight.h"):
+        (folder / "crypto").mkdir()
+        for file in (f"crypto/ed25519_{kernels}.c", "crypto/ed25519_avx512_common.h"):
             source = re.sub(r"#pragma GCC target\(.*\)", "", (NATIVE / file).read_text())
             source = source.replace("#include <immintrin.h>", '#include "emulated_avx512.h"')
             source = source.replace("_mm512_", "emulated_")
@@ -87,8 +88,9 @@ def emulated(name: str) -> Emulated:
             source = source.replace('__asm__("" : "+v"(nineteen));', "")
             (folder / file).write_text(source)
         (folder / "level.c").write_text(LEVEL.format(kernels))
-        files = [*folder.glob("*.c"), *(NATIVE / f"{one}.c" for one in WITH_THEM)]
+        files = [*folder.rglob("*.c"), *(next(NATIVE.rglob(f"{one}.c")) for one in WITH_THEM)]
         options = ["-std=c11", "-O1", "-mavx2", "-mfma", "-mbmi2", "-DP2L_DEBUG", "-Wno-psabi", "-fPIC", "-shared"]
         library = folder / "emulated.so"
-        subprocess.run([compiler, *options, f"-I{NATIVE}", f"-I{HERE}", "-o", library, *files], check=True)
+        includes = [f"-I{one}" for one in (folder, NATIVE, HERE)]  # the patched header comes first
+        subprocess.run([compiler, *options, *includes, "-o", library, *files], check=True)
         return Emulated(ctypes.CDLL(str(library)))

@@ -41,7 +41,7 @@ def defined_and_used(source: str) -> tuple[set[str], set[str]]:
 
 def c_order(folder: Path) -> tuple[dict[str, set[str]], dict[str, set[str]]]:
     """Which files each file includes, and which C files each C file uses, be it by a function of a header."""
-    text = {path.name: path.read_text(encoding="utf-8") for path in sorted(folder.glob("*.[ch]"))}
+    text = {str(path.relative_to(folder)): path.read_text(encoding="utf-8") for path in sorted(folder.rglob("*.[ch]"))}
     included = {name: set(INCLUDE.findall(source)) & text.keys() for name, source in text.items()}
     home, used = dict[str, str](), dict[str, set[str]]()
     for name in text:
@@ -68,9 +68,9 @@ def test_c_files_do_not_need_each_other_in_a_circle() -> None:
     assert circle(included) == []
     assert circle(uses) == []
     # These are plain to see: an order is not found only because nothing else was.
-    assert uses["execute.c"] >= {"tree.c", "messagepack.c", "allocator.c"}
-    assert uses["tree.c"] >= {"sha256.c", "merkle.c", "allocator.c"}
-    assert "ed25519_portable.c" in uses["dispatch.c"]
+    assert uses["market/execute.c"] >= {"state/tree.c", "messagepack.c", "allocator.c"}
+    assert uses["state/tree.c"] >= {"crypto/sha256.c", "crypto/merkle.c", "allocator.c"}
+    assert "crypto/ed25519_portable.c" in uses["dispatch.c"]
 
 
 # Small files of our own show that the check can fail, and that it fails for the right reason.

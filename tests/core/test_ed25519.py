@@ -421,7 +421,7 @@ def test_scalars_against_integers(compiled: ModuleType) -> None:
 
 
 def test_the_table_of_the_base_point() -> None:
-    source = (SOURCE / "ed25519_base.c").read_text().split("= {", 1)[1]
+    source = (SOURCE / "crypto" / "ed25519_base.c").read_text().split("= {", 1)[1]
     limbs = [int(number, 16) for number in re.findall(r"0x[0-9a-f]+", source)]
     assert len(limbs) == 9 * 15
     for i, multiple in enumerate((*range(1, 9), 2**128)):

@@ -2,9 +2,9 @@
 
 python -m tests.core.test_forms     writes the files of `written_files`; `make forms` builds, too
 
-Operations of rules version 1 stand in native/forms.h and _forms.py, which are done with. An operation that is added
-says since which version it is there (`rules_version`); it gets its place in native/forms_later.h and _forms_later.py.
-So does the present form of an operation that has grown (`grown`).
+Operations of rules version 1 stand in native/generated/forms.h and _forms.py, which are done with. An operation that is
+added says since which version it is there (`rules_version`); it gets its place in native/generated/forms_later.h and
+_forms_later.py. So does the present form of an operation that has grown (`grown`).
 """
 
 import dataclasses
@@ -151,8 +151,8 @@ def written_files(operations: Mapping[int, type[Operation]]) -> dict[Path, str]:
     """What `make forms` writes."""
     first, later = first_forms(operations), later_forms(operations)
     return {
-        NATIVE / "forms.h": header(first),
-        NATIVE / "forms_later.h": later_header(later),
+        NATIVE / "generated" / "forms.h": header(first),
+        NATIVE / "generated" / "forms_later.h": later_header(later),
         PACKAGE / "_forms.py": module(first),
         PACKAGE / "_forms_later.py": later_module(later),
     }

@@ -155,7 +155,8 @@ def test_the_reference_tells_the_version(monkeypatch: pytest.MonkeyPatch) -> Non
 @pytest.mark.skipif(shutil.which("gcc") is None, reason="no C compiler")
 def test_the_c_core_tells_the_version(tmp_path: Path) -> None:
     shutil.copy(NATIVE / "scan.c", tmp_path)
-    (tmp_path / "forms_later.h").write_text(later_header(later_forms(MADE_UP)))
+    (tmp_path / "generated").mkdir()
+    (tmp_path / "generated" / "forms_later.h").write_text(later_header(later_forms(MADE_UP)))
     (tmp_path / "program.c").write_text(PROGRAM)
     subprocess.run(["gcc", "-std=c11", f"-I{NATIVE}", "program.c", *PARTS, "-o", "program"], cwd=tmp_path, check=True)
     for operations, refusal, version in CASES:

@@ -1,6 +1,6 @@
 """The numbers of the ledger that C code knows by name: written from the Python that gives them out, and equal to it.
 
-python -m tests.core.test_numbers     writes p2pledger/native/numbers.h anew
+python -m tests.core.test_numbers     writes p2pledger/native/generated/numbers.h anew
 """
 
 from dataclasses import fields
@@ -34,7 +34,7 @@ from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.credit import CheckVerdict
 
-HEADER = Path(p2pledger.__file__).parent / "native" / "numbers.h"
+HEADER = Path(p2pledger.__file__).parent / "native" / "generated" / "numbers.h"
 _STATUSES = (*Processing, *Matched, *Settlement)  # pending is 0 in the first and in the last
 
 

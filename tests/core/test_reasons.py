@@ -1,6 +1,6 @@
 """The reason codes: one table in p2pledger.primitives.reasons; C and the reference hold copies that must equal it.
 
-python -m tests.core.test_reasons     writes p2pledger/native/reasons.h anew
+python -m tests.core.test_reasons     writes p2pledger/native/generated/reasons.h anew
 """
 
 from collections.abc import Iterable
@@ -10,7 +10,7 @@ import p2pledger
 from p2pledger import _reference
 from p2pledger.primitives.reasons import REASONS, WHOLE_TRANSACTION
 
-HEADER = Path(p2pledger.__file__).parent / "native" / "reasons.h"
+HEADER = Path(p2pledger.__file__).parent / "native" / "generated" / "reasons.h"
 
 
 def rendered(reasons: Iterable[tuple[int, str, str]]) -> str:

@@ -15,8 +15,8 @@ fields. `Annotated` with a kind of field (``fields.py``) is that kind.
 
 All that is hashed, signed, stored or sent by name is such a record: operations (the array `[code, field, ...]`),
 messages, rows of the state, statements. From the form come that array and the way back (here), and for operations also
-the form check of both cores (``native/forms.h`` and ``_forms.py``, written anew by ``make forms``), texts for people
-(``notation/operations.py``) and their reference (docs/reference/operations.md).
+the form check of both cores (``native/generated/forms.h`` and ``_forms.py``, written anew by ``make forms``), texts for
+people (``notation/operations.py``) and their reference (docs/reference/operations.md).
 
 There are two ways back. ``reader_of`` judges what somebody sent. ``restorer_of`` takes what this node has written
 itself, or a certified root vouches for, and looks at nothing but the number of fields. For each record the functions

@@ -15,7 +15,7 @@ is the moment of the change; of one that they show twice the first counts.
 A change of a calendar counts for what is judged after it: what is locked keeps its times. Only a day that is *closed*
 moves what is due on it, locked or not (``settlement/closures.py``). Who may do what: ``calendars/rules.py``.
 
-The core reads the same calendars (``native/calendars.c``): what changes here changes there.
+The core reads the same calendars (``native/market/calendars.c``): what changes here changes there.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ as its value and goes before what the register of parties says; all others say y
 Conditions are judged when something new begins: a transfer, a lock of an instruction, an issue. What was promised
 then is kept, whatever claims become of later.
 
-The core judges the same from the same rows (``native/conditions.c``): what changes here changes there.
+The core judges the same from the same rows (``native/market/conditions.c``): what changes here changes there.
 """
 
 from __future__ import annotations

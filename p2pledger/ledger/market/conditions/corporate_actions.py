@@ -168,7 +168,7 @@ class ClaimDays(PartRow):
     """Under an asset with open corporate actions: which trades may bring market claims if they settle now.
 
     Those due before ``due_before``, those made before ``made_before``, and those made from ``made_from`` on. The core
-    reads it (``native/settlement.c``).
+    reads it (``native/market/settlement.c``).
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS

@@ -16,7 +16,7 @@ A locked instruction settles whatever others do meanwhile. What it will bring is
 promised units and holders to be count toward the limits of everybody else. Its settlement keeps the promise, and asks
 nobody any more; where it ends in another way, the promise is withdrawn.
 
-The core judges the same from the same rows (``native/holders.c``): what changes here changes there.
+The core judges the same from the same rows (``native/market/holders.c``): what changes here changes there.
 """
 
 from __future__ import annotations

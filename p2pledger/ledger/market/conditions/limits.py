@@ -4,7 +4,7 @@ A limit moves no units. It is a counter with a ceiling: an agreed trade raises i
 (``credit/usage.py``). A row stays when its limit has ended, because open trades still free what they used.
 
 The first byte of a key in CREDIT is the kind of the row: 0 to 3 are the kinds of limits, 4 and 5 belong to
-``credit/commitments.py``, 6 to ``credit/usage.py``. The core reads the same rows (``native/credit.c``).
+``credit/commitments.py``, 6 to ``credit/usage.py``. The core reads the same rows (``native/market/credit.c``).
 """
 
 from __future__ import annotations

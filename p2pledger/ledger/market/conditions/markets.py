@@ -1,7 +1,7 @@
 """Markets that net: their terms, their members, and the times at which their instructions are tried.
 
 A market is a calendar. One without a ``MarketRow`` settles gross. The core reads cycle, mode and times from the same
-row (``native/calendars.c``): what changes here changes there.
+row (``native/market/calendars.c``): what changes here changes there.
 """
 
 from __future__ import annotations

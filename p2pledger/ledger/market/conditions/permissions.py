@@ -15,7 +15,7 @@ weighed. Plain operations (transfer, lock, issue, redeem) ask nobody, as the cor
 scope of a permission that names one of them therefore carry the flag PERMISSIONED, and a guard asks for them. Releasing
 a lock is always permitted, if orders let it: it gives back what is the owner's.
 
-The core judges the same from the same rows (``native/conditions.c``): what changes here changes there.
+The core judges the same from the same rows (``native/market/conditions.c``): what changes here changes there.
 """
 
 from __future__ import annotations

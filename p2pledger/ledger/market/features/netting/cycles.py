@@ -4,7 +4,7 @@ A *position* is an asset and an account (48 bytes). The *rank* of an instruction
 ledger and its identifier (40 bytes), so the oldest sorts first. ``CycleRow``, ``Net`` and ``Entry`` stay as the record
 of a cycle. ``Short``, ``Gives`` and ``Brings`` exist only while it closes; a market closes one cycle at a time.
 
-The core gathers and confirms plain instructions itself (``native/cycles.c``): what changes here changes there.
+The core gathers and confirms plain instructions itself (``native/market/netting.c``): what changes here changes there.
 """
 
 from __future__ import annotations

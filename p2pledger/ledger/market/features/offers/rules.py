@@ -4,7 +4,7 @@ All that an offer gives is set aside when it is placed (bucket ESCROWED, under t
 promised twice, and whoever takes it can rely on it. Taking moves both sides in one operation, or neither; guards are
 asked then, for both sides. What nobody takes goes back when it is withdrawn or has expired.
 
-The core places offers by the same rule (``native/offers.c``): what changes here changes there.
+The core places offers by the same rule (``native/market/offers.c``): what changes here changes there.
 """
 
 from __future__ import annotations

@@ -18,8 +18,8 @@ principal is written into both rows, and each operation that names either acts o
 **Cancelling** needs the maker alone before it is matched; both parties after, or all participants where there are not
 just two; nobody can once it is locked.
 
-Trades between two parties are entered and matched by the core, from the same rows (``native/entering.c``): what changes
-here changes there.
+Trades between two parties are entered and matched by the core, from the same rows
+(``native/market/instruction_entry.c``): what changes here changes there.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ two parties alone, by which one that almost agrees finds it too, so that both le
 Legs are compared as sorted lists, so their order does not matter. Of several counterparts the one wins whose cash is
 nearest, then one that gives the very same reference, then the smaller identifier.
 
-The core compares the same rows in the same way (``native/matching.c``): what changes here changes there.
+The core compares the same rows in the same way (``native/market/matching.c``): what changes here changes there.
 """
 
 from __future__ import annotations

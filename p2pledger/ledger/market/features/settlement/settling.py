@@ -20,8 +20,8 @@ tried every business day until it settles; if an order took what was reserved fo
 A quarantine may hold it likewise. Where a side is short and all allow it, the ledger settles the greatest part that it
 can. Parts and penalties: ``fails/``.
 
-What is not locked before the core settles itself, from the same rows (``native/settlement.c``), where nothing speaks
-against it: what changes here changes there.
+What is not locked before the core settles itself, from the same rows (``native/market/settlement.c``), where nothing
+speaks against it: what changes here changes there.
 
 The cut-off is enforced by the block's time: an attempt that the ledger makes after the cut-off of the day, because no
 block was made before or the queue was long, is late like everybody else's.

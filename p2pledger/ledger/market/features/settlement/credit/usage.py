@@ -10,7 +10,7 @@
 Limits wait for everybody's consent, or a stranger's instruction could use up a credit line. Each leg notes what it
 took of which counter, and frees exactly that: a limit that is set later does not count earlier trades.
 
-The core does the same for common trades (``native/credit.c``): what changes here changes there.
+The core does the same for common trades (``native/market/credit.c``): what changes here changes there.
 """
 
 from __future__ import annotations

@@ -1,0 +1,35 @@
+/* The cache of asset rows of a bulk execution; see assets.h. */
+
+#include "market/assets.h"
+
+#include "market/holders.h"
+#include "messagepack.h"
+
+struct p2l_asset *p2l_asset_find(struct p2l_assets *assets, const struct p2l_state *state, const uint8_t *name)
+{
+    struct p2l_asset *asset = &assets->seen[p2l_key_print(assets->secret, name, 16) % P2L_ASSETS_SEEN];
+    struct p2l_reader reader;
+    if (asset->is_known && memcmp(asset->name, name, 16) == 0)
+        return asset;
+    memset(asset, 0, sizeof *asset);
+    memcpy(asset->name, name, 16);
+    asset->is_known = 1;
+    asset->is_there = p2l_state_get(state, ASSETS, name, &asset->row);
+    if (asset->is_there) {
+        reader = p2l_reader_over(asset->row);
+        asset->is_readable =
+            p2l_read_versioned(&reader, 8) && p2l_read_uint(&reader, &asset->flags) && p2l_read_uint(&reader, &asset->kind);
+    }
+    return asset;
+}
+
+int p2l_asset_passes(struct p2l_asset *asset, struct p2l_conditions *conditions, struct p2l_books *books,
+                     const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount)
+{
+    if (!(asset->flags & ASSET_HOLDERS))
+        return 1;
+    if (asset->rules_read == 0)
+        asset->rules_read = p2l_holder_rules_read(conditions, asset->name, asset->row, &asset->rules) ? 1 : -1;
+    return asset->rules_read > 0 &&
+           p2l_holders_move(conditions, &asset->rules, books, state, source, target, amount);
+}

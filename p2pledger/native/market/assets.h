@@ -1,0 +1,34 @@
+/* A cache of the asset rows that a block reads (assets.c). Nearly all transactions of a block concern a few assets. */
+
+#ifndef P2L_ASSETS_H
+#define P2L_ASSETS_H
+
+#include "state/books.h"
+#include "market/conditions.h"
+
+/* The flags of an asset under which units are still moved in bulk, by its rules; others leave it to the rules in Python. */
+enum { P2L_ASSET_JUDGED = ASSET_HOLDERS | ASSET_PERMISSIONED | ASSET_CLAIMS };
+
+struct p2l_asset {
+    uint8_t name[16];
+    int is_known, is_there, is_readable;
+    uint64_t flags, kind;
+    struct p2l_span row;
+    int rules_read; /* 1; -1 if they cannot be */
+    struct p2l_holder_rules rules;
+};
+
+enum { P2L_ASSETS_SEEN = 16 };
+struct p2l_assets {
+    const uint64_t *secret; /* as of books */
+    struct p2l_asset seen[P2L_ASSETS_SEEN];
+};
+/* What is known of an asset, until another one is asked for. Assets do not change meanwhile. */
+struct p2l_asset *p2l_asset_find(struct p2l_assets *assets, const struct p2l_state *state, const uint8_t *name);
+
+/* Counts units that change hands, if the rules about holders let them: 1; else 0, and nothing has changed. Rows of the books
+ * may move. */
+int p2l_asset_passes(struct p2l_asset *asset, struct p2l_conditions *conditions, struct p2l_books *books,
+                     const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount);
+
+#endif

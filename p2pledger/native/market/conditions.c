@@ -1,0 +1,453 @@
+/* Checks of market conditions against the rows of the state; see conditions.h. */
+
+#include "market/conditions.h"
+
+#include "allocator.h"
+#include "messagepack.h"
+#include "generated/numbers.h"
+
+#include <stdlib.h>
+
+enum { TOPIC_SIZE = 16, ASKED = 256 };
+
+struct permission {
+    const uint8_t *party, *instrument_class, *keeper; /* party, keeper: NULL for all of them; keeper: a register */
+    size_t class_size;
+    uint64_t denies, role, most_amount, from_ms, until_ms;
+    unsigned operations; /* bits of operation_bit() */
+};
+
+struct p2l_conditions {
+    const struct p2l_state *state;
+    uint64_t time_ms;
+    int permissions_read; /* 1; -1 if they cannot be */
+    size_t permission_count;
+    struct permission *permissions;
+    /* Who was found to fulfil the conditions of which asset: a block is mostly about the same ones. */
+    struct {
+        int known;
+        uint8_t asset[16], holder[32];
+    } fulfilled[ASKED];
+};
+
+struct p2l_conditions *p2l_conditions_open(const struct p2l_state *state, uint64_t time_ms)
+{
+    static const struct {
+        unsigned table, width;
+    } TABLES[] = {{PARTIES, 32},     {OWNERS, 32},      {PERMISSIONS, 32}, {INSTRUMENTS, 16}, {HOLDER_RULES, 16},
+                  {HOLDER_SUMS, 48}, {CLAIMS, 80},      {TRUSTED, 48},     {FLOWS, 16},       {OFFERS, 32},
+                  {DUE, 41},         {ENCUMBRANCES, 80}, {CALENDARS, 16},   {INSTRUCTIONS, 32},
+                  {LEGS, 36},        {AFFIRMATIONS, 64}, {MATCHING, 64},
+                  {VENUES, 48}};
+    struct p2l_conditions *conditions;
+    for (size_t i = 0; i < sizeof TABLES / sizeof *TABLES; i++)
+        if (p2l_state_width(state, TABLES[i].table) != TABLES[i].width)
+            return NULL;
+    conditions = p2l_allocate(sizeof *conditions);
+    if (conditions != NULL) {
+        memset(conditions, 0, sizeof *conditions);
+        conditions->state = state;
+        conditions->time_ms = time_ms;
+    }
+    return conditions;
+}
+
+void p2l_conditions_close(struct p2l_conditions *conditions)
+{
+    if (conditions != NULL)
+        free(conditions->permissions);
+    free(conditions);
+}
+
+int p2l_holder_of(const struct p2l_state *state, const uint8_t *account, const uint8_t **holder)
+{
+    struct p2l_span row;
+    struct p2l_reader reader;
+    *holder = account;
+    if (!p2l_state_get(state, OWNERS, account, &row))
+        return 1;
+    reader = p2l_reader_over(row);
+    return p2l_read_versioned(&reader, 6) && p2l_read_bytes(&reader, 32, holder);
+}
+
+int p2l_same_party(const struct p2l_state *state, const uint8_t *one, const uint8_t *other)
+{
+    const uint8_t *first, *second;
+    if (!p2l_holder_of(state, one, &first) || !p2l_holder_of(state, other, &second))
+        return -1;
+    return memcmp(first, second, 32) == 0;
+}
+
+/* Something that holds up to a moment, the moment itself included; 0 is without end. */
+static int holds_until(uint64_t until_ms, uint64_t time_ms)
+{
+    return until_ms == 0 || time_ms <= until_ms;
+}
+
+static int read_text(struct p2l_reader *reader, struct p2l_span *text)
+{
+    size_t most = reader->end - reader->position;
+    if (!p2l_read_text(reader, 0, most, &text->data))
+        return 0;
+    text->size = (size_t)(reader->data + reader->position - text->data);
+    return 1;
+}
+
+static int same_text(struct p2l_span one, struct p2l_span other)
+{
+    return one.size == other.size && memcmp(one.data, other.data, one.size) == 0;
+}
+
+/* The claim about a topic that counts, the first by issuer: 1 with its value, 0 if there is none, -1 if a row cannot be
+ * read. */
+static int find_claim(const struct p2l_conditions *conditions, const uint8_t *subject, struct p2l_span topic,
+                      struct p2l_span *value)
+{
+    uint8_t prefix[32 + TOPIC_SIZE] = {0}, trusted[TOPIC_SIZE + 32];
+    struct p2l_cursor cursor;
+    struct p2l_span key, row, ignored;
+    if (topic.size > TOPIC_SIZE)
+        return -1;
+    memcpy(prefix, subject, 32);
+    memcpy(prefix + 32, topic.data, topic.size);
+    memcpy(trusted, prefix + 32, TOPIC_SIZE);
+    p2l_cursor_open(&cursor, conditions->state, CLAIMS, prefix, sizeof prefix, NULL);
+    while (p2l_cursor_next(&cursor, &key, &row)) {
+        struct p2l_reader reader = p2l_reader_over(row);
+        uint64_t since_ms, until_ms;
+        if (!p2l_read_versioned(&reader, 4) || !read_text(&reader, value) || !p2l_read_uint(&reader, &since_ms) ||
+            !p2l_read_uint(&reader, &until_ms))
+            return -1;
+        memcpy(trusted + TOPIC_SIZE, key.data + sizeof prefix, 32);
+        if (holds_until(until_ms, conditions->time_ms) &&
+            p2l_state_get(conditions->state, TRUSTED, trusted, &ignored))
+            return 1;
+    }
+    return 0;
+}
+
+/* A reader that stands at the roles of a party; 0 if it is none, -1 if its row cannot be read. */
+static int find_party(const struct p2l_conditions *conditions, const uint8_t *party, struct p2l_reader *reader)
+{
+    struct p2l_span row, name;
+    if (!p2l_state_get(conditions->state, PARTIES, party, &row))
+        return 0;
+    *reader = p2l_reader_over(row);
+    return p2l_read_versioned(reader, 7) && read_text(reader, &name) ? 1 : -1;
+}
+
+/* Where a party is from, by a claim or else as it was registered; empty where nobody knows. */
+static int read_country(const struct p2l_conditions *conditions, const uint8_t *party, struct p2l_span *country)
+{
+    static const struct p2l_span TOPIC = {(const uint8_t *)"country", 7};
+    struct p2l_reader reader;
+    struct p2l_span ignored;
+    uint64_t roles;
+    int found = find_claim(conditions, party, TOPIC, country);
+    if (found != 0)
+        return found > 0;
+    *country = (struct p2l_span){(const uint8_t *)"", 0};
+    found = find_party(conditions, party, &reader);
+    if (found <= 0)
+        return found == 0;
+    if (!p2l_read_array(&reader, &roles))
+        return 0;
+    while (roles-- > 0)
+        if (!read_text(&reader, &ignored))
+            return 0;
+    return read_text(&reader, &ignored) /* LEI */ && read_text(&reader, country);
+}
+
+/* The class of an asset, and a reader that stands behind it; 0 if nobody has described it, -1 if its row cannot be read. */
+static int find_instrument(const struct p2l_conditions *conditions, const uint8_t *asset, struct p2l_reader *reader,
+                           struct p2l_span *instrument_class)
+{
+    struct p2l_span row;
+    uint64_t number;
+    *instrument_class = (struct p2l_span){(const uint8_t *)"", 0};
+    if (!p2l_state_get(conditions->state, INSTRUMENTS, asset, &row))
+        return 0;
+    *reader = p2l_reader_over(row);
+    return p2l_read_versioned(reader, 12) && p2l_read_uint(reader, &number) /* status */ &&
+                   p2l_read_uint(reader, &number) /* nature */ && read_text(reader, instrument_class)
+               ? 1
+               : -1;
+}
+
+/* Of which the share of a holder is one: the issue size, or else what this register holds of the asset. */
+static int read_whole(const struct p2l_conditions *conditions, const uint8_t *asset, uint64_t issued, uint64_t redeemed,
+                      uint64_t *whole)
+{
+    struct p2l_span row, text;
+    struct p2l_reader reader;
+    uint64_t arrived = 0, departed = 0;
+    int found = find_instrument(conditions, asset, &reader, &text);
+    *whole = 0;
+    if (found < 0 || (found > 0 && !(read_text(&reader, &text) /* venue */ && read_text(&reader, &text) /* ticker */ &&
+                                     read_text(&reader, &text) /* currency */ && p2l_read_uint(&reader, whole))))
+        return 0;
+    if (*whole != 0)
+        return 1;
+    if (p2l_state_get(conditions->state, FLOWS, asset, &row)) {
+        reader = p2l_reader_over(row);
+        if (!p2l_read_versioned(&reader, 3) || !p2l_read_uint(&reader, &arrived) || !p2l_read_uint(&reader, &departed))
+            return 0;
+    }
+    if (issued > UINT64_MAX - arrived || issued + arrived < redeemed || issued + arrived - redeemed < departed)
+        return 0;
+    *whole = issued + arrived - redeemed - departed;
+    return 1;
+}
+
+int p2l_holder_rules_read(const struct p2l_conditions *conditions, const uint8_t *asset, struct p2l_span row,
+                          struct p2l_holder_rules *rules)
+{
+    struct p2l_reader reader = p2l_reader_over(row);
+    struct p2l_span rules_row, text;
+    const uint8_t *issuer;
+    uint64_t number, issued, redeemed, count;
+    size_t start;
+
+    if (!p2l_read_versioned(&reader, 8) || !p2l_read_uint(&reader, &number) || !p2l_read_uint(&reader, &number) ||
+        !p2l_read_uint(&reader, &number) || !p2l_read_bytes(&reader, 32, &issuer) || !p2l_read_uint(&reader, &issued) ||
+        !p2l_read_uint(&reader, &redeemed) || !p2l_holder_of(conditions->state, issuer, &rules->issuer))
+        return 0;
+    if (!p2l_state_get(conditions->state, HOLDER_RULES, asset, &rules_row))
+        return 0;
+    reader = p2l_reader_over(rules_row);
+    if (!p2l_read_versioned(&reader, 7) || !p2l_read_uint(&reader, &number))
+        return 0;
+    start = reader.position;
+    for (int i = 0; i < 3; i++) {
+        if (!p2l_read_array(&reader, &count))
+            return 0;
+        while (count-- > 0)
+            if (!read_text(&reader, &text))
+                return 0;
+    }
+    memcpy(rules->asset, asset, 16);
+    rules->conditions = (struct p2l_span){reader.data + start, reader.position - start};
+    if (!p2l_read_uint(&reader, &rules->most_holders) || !p2l_read_uint(&reader, &rules->most_share_ppm))
+        return 0;
+    rules->whole = 0;
+    return rules->most_share_ppm == 0 || read_whole(conditions, asset, issued, redeemed, &rules->whole);
+}
+
+/* Whether a holder has a claim that counts about each topic of a list (1), or about none of them (0). */
+static int claims_are(const struct p2l_conditions *conditions, const uint8_t *holder, struct p2l_reader *topics,
+                      uint64_t count, int wanted)
+{
+    struct p2l_span topic, value;
+    while (count-- > 0)
+        if (!read_text(topics, &topic) || find_claim(conditions, holder, topic, &value) != wanted)
+            return 0;
+    return 1;
+}
+
+/* The three lists of an asset's conditions: topics that are required, topics that shut out, and countries. */
+static int fulfils(const struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder)
+{
+    struct p2l_reader reader = p2l_reader_over(rules->conditions), entry;
+    struct p2l_span text, country;
+    uint64_t count;
+
+    if (!p2l_read_array(&reader, &count) || !claims_are(conditions, holder, &reader, count, 1) ||
+        !p2l_read_array(&reader, &count))
+        return 0;
+    /* Of whom nobody knows who he is, nobody can know that he is not under sanctions. */
+    if (count > 0 && !p2l_state_get(conditions->state, OWNERS, holder, &text) &&
+        find_party(conditions, holder, &entry) != 1)
+        return 0;
+    if (!claims_are(conditions, holder, &reader, count, 0) || !p2l_read_array(&reader, &count))
+        return 0;
+    if (count == 0)
+        return 1;
+    if (!read_country(conditions, holder, &country))
+        return 0;
+    while (count-- > 0) {
+        if (!read_text(&reader, &text))
+            return 0;
+        if (same_text(text, country))
+            return 1;
+    }
+    return 0;
+}
+
+int p2l_may_hold(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder)
+{
+    size_t slot = (holder[0] ^ rules->asset[0] ^ rules->asset[11]) & (ASKED - 1);
+    if (conditions->fulfilled[slot].known && memcmp(conditions->fulfilled[slot].asset, rules->asset, 16) == 0 &&
+        memcmp(conditions->fulfilled[slot].holder, holder, 32) == 0)
+        return 1;
+    if (!fulfils(conditions, rules, holder))
+        return 0;
+    conditions->fulfilled[slot].known = 1;
+    memcpy(conditions->fulfilled[slot].asset, rules->asset, 16);
+    memcpy(conditions->fulfilled[slot].holder, holder, 32);
+    return 1;
+}
+
+/* Permissions --------------------------------------------------------------------------------------------------- */
+
+static unsigned operation_bit(uint64_t operation)
+{
+    static const uint64_t JUDGED[] = {TRANSFER, LOCK, PLACE_OFFER, INSTRUCT, AFFIRM, SETTLE, TAKE_OFFER};
+    for (unsigned i = 0; i < sizeof JUDGED / sizeof *JUDGED; i++)
+        if (operation == JUDGED[i])
+            return 1U << i;
+    return 0;
+}
+
+/* A byte string of `width`, or an empty one: then NULL. */
+static int read_optional(struct p2l_reader *reader, size_t width, const uint8_t **bytes)
+{
+    size_t start = reader->position;
+    if (!p2l_read_binary(reader, 0, width, bytes))
+        return 0;
+    if (reader->position - start < 2 + width) {
+        *bytes = NULL;
+        return reader->position - start == 2;
+    }
+    return 1;
+}
+
+static int read_permission(struct p2l_span row, struct permission *permission)
+{
+    struct p2l_reader reader = p2l_reader_over(row);
+    struct p2l_span text;
+    const uint8_t *by;
+    uint64_t count, operation;
+    if (!p2l_read_versioned(&reader, 11) || !p2l_read_bytes(&reader, 32, &by) ||
+        !p2l_read_uint(&reader, &permission->denies) || !p2l_read_uint(&reader, &permission->role) ||
+        !read_optional(&reader, 32, &permission->party) || !p2l_read_array(&reader, &count))
+        return 0;
+    permission->operations = 0;
+    while (count-- > 0) {
+        if (!p2l_read_uint(&reader, &operation))
+            return 0;
+        permission->operations |= operation_bit(operation);
+    }
+    if (!read_text(&reader, &text) || !read_optional(&reader, 4, &permission->keeper))
+        return 0;
+    permission->instrument_class = text.data;
+    permission->class_size = text.size;
+    return p2l_read_uint(&reader, &permission->most_amount) && p2l_read_uint(&reader, &permission->from_ms) &&
+           p2l_read_uint(&reader, &permission->until_ms) && reader.position == reader.end;
+}
+
+static int read_permissions(struct p2l_conditions *conditions)
+{
+    size_t count = (size_t)p2l_state_count(conditions->state, PERMISSIONS), read = 0;
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    if (count == 0)
+        return 1;
+    conditions->permissions = p2l_allocate(count * sizeof *conditions->permissions);
+    if (conditions->permissions == NULL)
+        return 0;
+    p2l_cursor_open(&cursor, conditions->state, PERMISSIONS, NULL, 0, NULL);
+    while (read < count && p2l_cursor_next(&cursor, &key, &row))
+        if (!read_permission(row, &conditions->permissions[read++]))
+            return 0;
+    conditions->permission_count = read;
+    return read == count;
+}
+
+/* Whether a party has the role of a number: 1, 0, or -1 if that cannot be read. */
+static int has_role(const struct p2l_conditions *conditions, const uint8_t *party, uint64_t role)
+{
+    static const char *const NAMES[] = {ROLES};
+    struct p2l_reader reader;
+    struct p2l_span text;
+    uint64_t count;
+    if (role >= sizeof NAMES / sizeof *NAMES)
+        return -1;
+    if (party == NULL)
+        return 0;
+    if (find_party(conditions, party, &reader) != 1 || !p2l_read_array(&reader, &count))
+        return -1;
+    while (count-- > 0) {
+        if (!read_text(&reader, &text))
+            return -1;
+        if (text.size == strlen(NAMES[role]) && memcmp(text.data, NAMES[role], text.size) == 0)
+            return 1;
+    }
+    return 0;
+}
+
+/* The party of an account, or NULL; 0 if the rows cannot be read. */
+static int read_party(const struct p2l_conditions *conditions, const uint8_t *account, const uint8_t **party)
+{
+    struct p2l_span row;
+    if (!p2l_holder_of(conditions->state, account, party))
+        return 0;
+    if (*party == account && !p2l_state_get(conditions->state, PARTIES, account, &row))
+        *party = NULL;
+    return 1;
+}
+
+int p2l_has_role(const struct p2l_conditions *conditions, const uint8_t *account, uint64_t role)
+{
+    const uint8_t *party;
+    return read_party(conditions, account, &party) ? has_role(conditions, party, role) : -1;
+}
+
+int p2l_venue_is_on(const struct p2l_conditions *conditions, const uint8_t *venue, const uint8_t *asset)
+{
+    static const uint8_t ON[3] = {0x93, 1, 0xc3}; /* and since when */
+    const uint8_t *party;
+    uint8_t key[48];
+    struct p2l_span row;
+    if (!p2l_holder_of(conditions->state, venue, &party))
+        return 0;
+    memcpy(key, asset, 16);
+    memcpy(key + 16, party, 32);
+    return p2l_state_get(conditions->state, VENUES, key, &row) && row.size > sizeof ON &&
+           memcmp(row.data, ON, sizeof ON) == 0;
+}
+
+/* Whether a permission concerns this account, party, amount and time: 1, 0, or -1 if that cannot be read. */
+static int concerns(const struct p2l_conditions *conditions, const struct permission *permission,
+                    const uint8_t *account, const uint8_t *party, uint64_t amount)
+{
+    if (permission->party != NULL && memcmp(permission->party, account, 32) != 0 &&
+        (party == NULL || memcmp(permission->party, party, 32) != 0))
+        return 0;
+    if (conditions->time_ms < permission->from_ms || !holds_until(permission->until_ms, conditions->time_ms))
+        return 0;
+    if (permission->most_amount != 0 && (amount > permission->most_amount) != (permission->denies != 0))
+        return 0;
+    return permission->role == 0 ? 1 : has_role(conditions, party, permission->role);
+}
+
+int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account,
+                     const uint8_t *asset, uint64_t amount)
+{
+    const uint8_t *party;
+    struct p2l_span instrument_class = {(const uint8_t *)"", 0};
+    struct p2l_reader reader;
+    int is_closed = 0, is_allowed = 0;
+    if (conditions->permissions_read == 0)
+        conditions->permissions_read = read_permissions(conditions) ? 1 : -1;
+    if (conditions->permissions_read < 0)
+        return 0;
+    if (conditions->permission_count == 0)
+        return 1;
+    if (!read_party(conditions, account, &party) ||
+        (asset != NULL && find_instrument(conditions, asset, &reader, &instrument_class) < 0))
+        return 0;
+    for (size_t i = 0; i < conditions->permission_count; i++) {
+        const struct permission *permission = &conditions->permissions[i];
+        int does;
+        if (!(permission->operations & operation_bit(operation)) || permission->class_size > instrument_class.size ||
+            memcmp(permission->instrument_class, instrument_class.data, permission->class_size) != 0 ||
+            (permission->keeper != NULL && (asset == NULL || memcmp(permission->keeper, asset + 12, 4) != 0)))
+            continue;
+        does = concerns(conditions, permission, account, party, amount);
+        if (does < 0 || (does && permission->denies))
+            return 0;
+        is_closed |= !permission->denies;
+        is_allowed |= does; /* a permission that denies and concerns has answered above */
+    }
+    return is_allowed || !is_closed;
+}

@@ -1,0 +1,47 @@
+/* The market conditions that the bulk path checks itself (conditions.c).
+ *
+ * They are read from the same rows as in ledger/market/conditions/. The answer is yes (1) or undecided (0). Every refusal and
+ * every unusual case is left to the rules in Python, which name the rule that applies. So no function here refuses a
+ * transaction, and a needless 0 costs only time. */
+
+#ifndef P2L_CONDITIONS_H
+#define P2L_CONDITIONS_H
+
+#include "internal.h"
+
+/* Of a state that does not change while they are asked. */
+struct p2l_conditions;
+/* NULL without memory, or where the state lacks tables of the market. */
+struct p2l_conditions *p2l_conditions_open(const struct p2l_state *state, uint64_t time_ms);
+void p2l_conditions_close(struct p2l_conditions *conditions);
+
+/* Who counts as the holder of what is in an account. */
+int p2l_holder_of(const struct p2l_state *state, const uint8_t *account, const uint8_t **holder);
+/* Whether two accounts are one, or belong to one party: 1, 0, or -1 if that cannot be read. */
+int p2l_same_party(const struct p2l_state *state, const uint8_t *one, const uint8_t *other);
+
+/* Whether an account belongs to a party of this role: 1, 0, or -1 if that cannot be read. */
+int p2l_has_role(const struct p2l_conditions *conditions, const uint8_t *account, uint64_t role);
+/* Whether a venue, named by an account of its party, may bring in trades of a security. */
+int p2l_venue_is_on(const struct p2l_conditions *conditions, const uint8_t *venue, const uint8_t *asset);
+
+/* What the rules of an asset ask of its holders. `conditions`: its row of HOLDER_RULES from the required topics on. */
+struct p2l_holder_rules {
+    uint8_t asset[16];
+    struct p2l_span conditions;
+    const uint8_t *issuer;         /* the holder that the issuer is: nothing is asked of it */
+    uint64_t most_holders;         /* 0: no limit, as of the next */
+    uint64_t most_share_ppm, whole; /* of the whole */
+};
+int p2l_holder_rules_read(const struct p2l_conditions *conditions, const uint8_t *asset, struct p2l_span row,
+                          struct p2l_holder_rules *rules);
+/* Whether a holder other than the issuer fulfils the conditions: topics and countries, not numbers and shares. */
+int p2l_may_hold(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder);
+
+/* Whether the permissions of the ledger let an account transfer, lock, offer, instruct, affirm or settle so much of an asset;
+ * of an operation that is about none, `asset` is NULL. The rulebook has nothing against it: it leaves these operations to those who
+ * sign. */
+int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account,
+                     const uint8_t *asset, uint64_t amount);
+
+#endif

@@ -1,0 +1,205 @@
+/* Use and release of credit limits and committed positions by trades; see credit.h. Trust limits are left to Python. */
+
+#include "market/credit.h"
+
+#include "market/matching.h"
+
+enum { LIMIT_KINDS = LIMIT_TRUST + 1 };
+
+/* What one leg uses. */
+struct use {
+    uint8_t key[P2L_CREDIT_KEY];
+    uint64_t committed, limits[LIMIT_KINDS];
+};
+
+static int has_credit(const struct p2l_state *state)
+{
+    return p2l_state_width(state, CREDIT) == P2L_CREDIT_KEY && p2l_state_count(state, CREDIT) > 0;
+}
+
+/* 1; 0 if the leg uses nothing; -1 if the row cannot be read. */
+static int read_use(const struct p2l_state *state, const uint8_t id[32], int index, struct use *use)
+{
+    struct p2l_span value;
+    struct p2l_reader reader;
+    memset(use, 0, sizeof *use);
+    use->key[0] = CREDIT_USE;
+    memcpy(use->key + 1, id, 32);
+    p2l_store32(use->key + 33, (uint32_t)index);
+    if (!p2l_state_get(state, CREDIT, use->key, &value))
+        return 0;
+    reader = p2l_reader_over(value);
+    if (!p2l_read_versioned(&reader, 3) || !p2l_read_uint(&reader, &use->committed) ||
+        !p2l_read_fields(&reader, LIMIT_KINDS))
+        return -1;
+    for (int kind = 0; kind < LIMIT_KINDS; kind++)
+        if (!p2l_read_uint(&reader, &use->limits[kind]))
+            return -1;
+    return 1;
+}
+
+static int write_use(struct p2l_journal *journal, const struct use *use)
+{
+    uint8_t value[3 + (1 + LIMIT_KINDS) * 9] = {0x93, 1};
+    size_t size = 2 + p2l_write_uint(value + 2, use->committed);
+    value[size++] = 0x90 + LIMIT_KINDS;
+    for (int kind = 0; kind < LIMIT_KINDS; kind++)
+        size += p2l_write_uint(value + size, use->limits[kind]);
+    return p2l_journal_put(journal, CREDIT, use->key, value, size);
+}
+
+/* The limit of a kind, or the position, that concerns a leg. */
+static int read_for(const struct p2l_state *state, unsigned kind, const struct p2l_instruction *row,
+                    const struct p2l_leg *leg, struct p2l_credit *credit)
+{
+    return p2l_credit_read(state, kind, kind == LIMIT_TRUST ? leg->taker : leg->giver, leg->asset,
+                           kind == LIMIT_COUNTERPARTY ? leg->taker : row->by, credit);
+}
+
+/* The amount is available, so the sum has room. */
+static int add_used(struct p2l_journal *journal, struct p2l_credit *credit, uint64_t amount)
+{
+    credit->used += amount;
+    if (credit->peak < credit->used)
+        credit->peak = credit->used;
+    return p2l_credit_write(journal, credit);
+}
+
+static int add_freed(struct p2l_journal *journal, struct p2l_credit *credit, uint64_t amount)
+{
+    if (credit->used < amount)
+        return 0;
+    credit->used -= amount;
+    credit->freed = credit->freed > UINT64_MAX - amount ? UINT64_MAX : credit->freed + amount;
+    return p2l_credit_write(journal, credit);
+}
+
+static int affirm_covered(struct p2l_journal *journal, struct p2l_instruction *row, const struct p2l_leg *legs,
+                          const int *is_covered, int count)
+{
+    for (int i = 0; i < count; i++) {
+        struct p2l_affirmation said;
+        int agrees = is_covered[i];
+        for (int k = 0; k < count && agrees; k++)
+            agrees = is_covered[k] || memcmp(legs[k].giver, legs[i].giver, 32) != 0;
+        if (!agrees)
+            continue;
+        if (p2l_affirmation_read(journal->state, row->id, legs[i].giver, &said) != 1)
+            return 0;
+        if (said.affirmed)
+            continue;
+        said.affirmed = 1;
+        row->affirmed++;
+        if (!p2l_affirmation_write(journal, row->id, &said))
+            return 0;
+    }
+    return 1;
+}
+
+int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *row, const struct p2l_leg *legs,
+                        int count)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    int is_covered[P2L_LEGS_MAX] = {0};
+    if (!has_credit(journal->state))
+        return 1;
+    for (int i = 0; i < count; i++) {
+        struct p2l_credit position;
+        struct use use;
+        if (read_for(journal->state, COMMITMENT, row, &legs[i], &position) < 0)
+            return 0;
+        if (dealings->time_ms >= position.ends_ms)
+            continue;
+        is_covered[i] = legs[i].amount <= p2l_credit_available(&position);
+        if ((position.binds && !is_covered[i]) || read_use(journal->state, row->id, i, &use) != 0)
+            return 0;
+        use.committed = is_covered[i] ? legs[i].amount : p2l_credit_available(&position);
+        position.amount = position.amount > use.committed ? position.amount - use.committed : 0;
+        if (use.committed > 0 && !(add_used(journal, &position, use.committed) && write_use(journal, &use)))
+            return 0;
+    }
+    return affirm_covered(journal, row, legs, is_covered, count);
+}
+
+int p2l_use_limits(struct p2l_dealings *dealings, const struct p2l_instruction *row)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    int count;
+    if (row->affirmed != row->participants || !has_credit(journal->state))
+        return 1;
+    count = p2l_legs_of(journal->state, row->id, legs, P2L_LEGS_MAX);
+    for (int i = 0; i < count; i++) {
+        struct use use;
+        int uses_any = 0;
+        if (read_use(journal->state, row->id, i, &use) < 0)
+            return 0;
+        for (unsigned kind = 0; kind < LIMIT_KINDS; kind++) {
+            const uint64_t amount = legs[i].amount - (kind == LIMIT_CREDIT ? use.committed : 0);
+            struct p2l_credit limit;
+            if (amount == 0 || (kind == LIMIT_VENUE && row->origin != ORIGIN_VENUE))
+                continue;
+            if (read_for(journal->state, kind, row, &legs[i], &limit) < 0)
+                return 0;
+            if (!limit.binds)
+                continue;
+            if (kind == LIMIT_TRUST || amount > p2l_credit_available(&limit) || !add_used(journal, &limit, amount))
+                return 0;
+            use.limits[kind] = amount;
+            uses_any = 1;
+        }
+        if (uses_any && !write_use(journal, &use))
+            return 0;
+    }
+    return count >= 0;
+}
+
+static int draw(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *leg,
+                uint64_t amount, uint8_t operation)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    struct p2l_credit position;
+    if (read_for(journal->state, COMMITMENT, row, leg, &position) != 1 || position.units < amount)
+        return 0;
+    position.units -= amount;
+    return add_freed(journal, &position, amount) && p2l_credit_write_units(journal, &position) &&
+           p2l_give_back(dealings, leg->asset, leg->giver, (struct p2l_spot){BUCKET_COMMITTED, position.name}, amount,
+                         operation);
+}
+
+int p2l_uses_commitments(const struct p2l_state *state, const struct p2l_instruction *row, int count)
+{
+    for (int i = 0; i < count && has_credit(state); i++) {
+        struct use use;
+        int found = read_use(state, row->id, i, &use);
+        if (found < 0 || (found > 0 && use.committed > 0))
+            return 1;
+    }
+    return 0;
+}
+
+int p2l_free_credit(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs,
+                    int count, uint8_t operation)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    if (!has_credit(journal->state))
+        return 1;
+    if (!p2l_books_reserve_notes(dealings->books, dealings->books->note_count + (size_t)count))
+        return 0;
+    for (int i = 0; i < count; i++) {
+        struct p2l_credit limit;
+        struct use use;
+        int found = read_use(journal->state, row->id, i, &use);
+        if (found == 0)
+            continue;
+        if (found < 0 || (use.committed > 0 && !draw(dealings, row, &legs[i], use.committed, operation)))
+            return 0;
+        for (unsigned kind = 0; kind < LIMIT_KINDS; kind++)
+            if (use.limits[kind] > 0 && (read_for(journal->state, kind, row, &legs[i], &limit) != 1 ||
+                                         !add_freed(journal, &limit, use.limits[kind])))
+                return 0;
+        if (!p2l_journal_delete(journal, CREDIT, use.key))
+            return 0;
+    }
+    return 1;
+}

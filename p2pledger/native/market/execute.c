@@ -1,0 +1,691 @@
+/* The bulk path: executes transfers, locks, releases, standing offers and instructions in order, by the rules of
+ * docs/reference/protocol/transactions.md.
+ *
+ * In a large state nearly every look at a row waits for memory, so transactions are taken in windows: what all of a
+ * window will look at is searched for together (p2l_state_search), then they are executed one after another over what
+ * was found. Accounts and assets do not change here. Holdings and locks change in the books, which hold each row that
+ * was met in this call, and are written to the tree at the end, once each and together (p2l_state_change). So does the
+ * native money of the payers where there are fees. Rows of REPLAY are new: they are kept in a memory of their own, where
+ * later transactions find them, and go into the tree together as well.
+ *
+ * A transaction notes what the rows were before it changed them; one that fails, or turns out not to be for this path,
+ * is taken back by these notes and leaves no trace in the books. The order of the checks is the protocol's;
+ * _reference/ says the same in Python of plain transactions: transfers, locks and releases of what bears no rules.
+ *
+ * Where the time of the block is known, offers and assets with rules about holders or permissions are judged as well
+ * (conditions.c), and instructions enter and settle (trades.h), as in ledger/market/. What a rule of the market refuses is left
+ * undecided: Python names the rule. */
+
+#include "allocator.h"
+#include "market/assets.h"
+#include "market/trades.h"
+#include "market/holders.h"
+#include "market/offers.h"
+#include "generated/reasons.h"
+
+#include <stdlib.h>
+
+enum { WHOLE_TRANSACTION = 65535 };
+
+/* What judging one step can end with, besides a reason of its own (>= 0, P2L_REASON_OK being none). */
+enum { UNDECIDED = -100 };
+
+struct operation {
+    uint64_t number, amount;                /* of an offer: all that it gives, or 0 */
+    const uint8_t *account, *other, *asset; /* other: receiver, or controller; of others the account itself */
+    uint32_t account_at, other_at;          /* in the window's accounts */
+    uint32_t source, target;                /* rows: the account's holding; the receiver's, the lock, or the offer */
+};
+
+/* What an operation says beside. */
+union terms {
+    struct p2l_offer offer;
+    struct p2l_instruct instruct;
+    struct p2l_affirm affirm;
+    struct p2l_settle settle;
+    struct p2l_take take;
+};
+
+/* One transaction of the window. */
+struct step {
+    size_t operations_at;
+    uint32_t payer_at;  /* in the window's accounts */
+    uint32_t payer_row; /* his native money; only where there are fees */
+    uint8_t replay_key[40];
+    uint8_t remembered; /* in the tree */
+};
+
+struct window {
+    struct step *steps;
+    size_t count;
+    struct operation *operations;
+    union terms *terms; /* beside the operations */
+    size_t operation_count, operation_capacity;
+    struct p2l_search *accounts, *rows; /* room for 2 x operations + steps each */
+    size_t account_count;
+};
+
+enum { STEPS_MAX = 64, OPERATIONS_MAX = 192 /* unless the first transaction alone has more */ };
+
+struct execution {
+    struct p2l_state *state;
+    const struct p2l_columns *columns;
+    const struct p2l_place *place;
+    uint64_t collected, secret[P2L_SECRET_WORDS];
+    struct p2l_conditions *conditions; /* NULL where only plain transactions are judged */
+    struct p2l_books books;
+    struct p2l_memory memory;
+    struct p2l_offers offers;
+    struct p2l_dealings dealings;
+    struct window window;
+    struct p2l_assets assets;
+};
+
+/* Windows ------------------------------------------------------------------------------------------------------- */
+
+/* The scan has checked these bytes; a read that fails can only mean that they are not the scanned ones. */
+static int next_operation(struct p2l_reader *reader, struct operation *operation, union terms *terms)
+{
+    uint64_t count;
+    if (!p2l_read_array(reader, &count) || !p2l_read_uint(reader, &operation->number))
+        return 0;
+    if (operation->number == INSTRUCT) {
+        if (!p2l_instruct_read(reader, &terms->instruct))
+            return 0;
+        operation->account = operation->other = terms->instruct.by;
+        return 1;
+    }
+    if (operation->number == AFFIRM) {
+        if (!p2l_affirm_read(reader, &terms->affirm))
+            return 0;
+        operation->account = operation->other = terms->affirm.account;
+        return 1;
+    }
+    if (operation->number == SETTLE) {
+        if (!p2l_settle_read(reader, &terms->settle))
+            return 0;
+        operation->account = operation->other = terms->settle.by;
+        return 1;
+    }
+    if (operation->number == TAKE_OFFER) {
+        if (!p2l_take_read(reader, &terms->take))
+            return 0;
+        operation->account = operation->other = terms->take.by;
+        return 1;
+    }
+    if (operation->number == PLACE_OFFER) {
+        struct p2l_offer *offer = &terms->offer;
+        if (!p2l_offer_read(reader, offer))
+            return 0;
+        operation->account = operation->other = offer->by;
+        operation->asset = offer->gives;
+        operation->amount = p2l_offer_given(offer);
+        return 1;
+    }
+    if (!p2l_read_bytes(reader, 32, &operation->account))
+        return 0;
+    if (operation->number == TRANSFER)
+        return p2l_read_bytes(reader, 32, &operation->other) && p2l_read_bytes(reader, 16, &operation->asset) &&
+               p2l_read_uint(reader, &operation->amount);
+    return p2l_read_bytes(reader, 16, &operation->asset) && p2l_read_uint(reader, &operation->amount) &&
+           p2l_read_bytes(reader, 32, &operation->other);
+}
+
+/* About an instruction or an offer, which says itself what moves. */
+static int is_dealing(const struct operation *operation)
+{
+    return operation->number == INSTRUCT || operation->number == AFFIRM || operation->number == SETTLE ||
+           operation->number == TAKE_OFFER;
+}
+
+/* The place of an account among those of the window, of which the last few are the transaction's own. */
+static uint32_t window_account(struct window *window, size_t first, const uint8_t *account)
+{
+    size_t back = window->account_count > first + 4 ? window->account_count - 4 : first;
+    for (size_t i = back; i < window->account_count; i++)
+        if (memcmp(window->accounts[i].key, account, 32) == 0)
+            return (uint32_t)i;
+    window->accounts[window->account_count].key = account;
+    return (uint32_t)window->account_count++;
+}
+
+static int window_reserve(struct execution *execution, size_t operations)
+{
+    struct window *window = &execution->window;
+    void *memory;
+    if (operations <= window->operation_capacity)
+        return 1;
+    memory = p2l_reallocate(window->operations, operations * sizeof *window->operations);
+    if (memory == NULL)
+        return 0;
+    window->operations = memory;
+    memory = p2l_reallocate(window->terms, operations * sizeof *window->terms);
+    if (memory == NULL)
+        return 0;
+    window->terms = memory;
+    memory = p2l_reallocate(window->accounts, (2 * operations + STEPS_MAX) * sizeof *window->accounts);
+    if (memory == NULL)
+        return 0;
+    window->accounts = memory;
+    memory = p2l_reallocate(window->rows, (2 * operations + STEPS_MAX) * sizeof *window->rows);
+    if (memory == NULL)
+        return 0;
+    window->rows = memory;
+    if (!p2l_books_reserve_notes(&execution->books, (2 + P2L_HOLDERS_NOTES) * operations))
+        return 0;
+    window->operation_capacity = operations;
+    return 1;
+}
+
+/* Searches for the rows of one table among those of the books from `first` on. */
+static void rows_search(struct execution *execution, unsigned table, size_t first)
+{
+    struct p2l_books *books = &execution->books;
+    struct p2l_search *searches = execution->window.rows;
+    size_t count = 0;
+    for (size_t i = first; i < books->count; i++)
+        if (books->rows[i].table == table)
+            searches[count++].key = books->rows[i].key;
+    p2l_state_search(execution->state, table, searches, count);
+    count = 0;
+    for (size_t i = first; i < books->count; i++)
+        if (books->rows[i].table == table)
+            books->rows[i].value = searches[count++].value;
+}
+
+/* The row that an operation changes beside the holding of its account. */
+static uint32_t target_row(struct p2l_books *books, const struct operation *operation, const struct p2l_offer *offer)
+{
+    uint8_t id[32];
+    if (operation->number == TRANSFER)
+        return p2l_books_row(books, HOLDINGS, operation->asset, operation->other, NULL);
+    if (operation->number != PLACE_OFFER)
+        return p2l_books_row(books, LOCKS, operation->asset, operation->account, operation->other);
+    p2l_offer_id(offer, id);
+    return p2l_books_row(books, OFFERS, NULL, id, NULL);
+}
+
+/* Whether a transaction is one for this path, as far as its operations tell. */
+static int is_for_bulk(const struct execution *execution, const struct p2l_row *row)
+{
+    return row->plain || (row->bulk && execution->conditions != NULL);
+}
+
+/* Takes the transactions for this path from `start` on, as many as the window has room for, and finds what they will look at.
+ * A step that cannot be read ends the window. */
+static int window_open(struct execution *execution, size_t start)
+{
+    const struct p2l_columns *columns = execution->columns;
+    struct window *window = &execution->window;
+    struct p2l_books *books = &execution->books;
+    struct p2l_search replays[STEPS_MAX];
+    size_t operations = 0, known = books->count;
+
+    window->count = window->operation_count = window->account_count = 0;
+    for (size_t i = start; i < columns->count && window->count < STEPS_MAX; i++) {
+        if (!is_for_bulk(execution, &columns->rows[i]))
+            break;
+        operations += columns->rows[i].operation_count;
+        if (window->count > 0 && operations > OPERATIONS_MAX)
+            break;
+        if (!window_reserve(execution, operations > OPERATIONS_MAX ? operations : OPERATIONS_MAX))
+            return P2L_NO_MEMORY;
+        window->count++;
+    }
+    if (!p2l_books_reserve(books, 2 * (operations > OPERATIONS_MAX ? operations : OPERATIONS_MAX) +
+                                      (execution->place->fee != 0 ? STEPS_MAX : 0)) ||
+        !p2l_memory_reserve(&execution->memory, STEPS_MAX))
+        return P2L_NO_MEMORY;
+    for (size_t i = 0; i < window->count; i++) {
+        const struct p2l_row *row = &columns->rows[start + i];
+        struct p2l_reader reader = {columns->data, row->operations_at, row->end, 0, 0};
+        struct step *step = &window->steps[i];
+        size_t first = window->account_count;
+        step->operations_at = window->operation_count;
+        step->remembered = 0;
+        step->payer_at = window_account(window, first, columns->data + row->fee_payer_at);
+        if (execution->place->fee != 0)
+            step->payer_row = p2l_books_row(books, NATIVE, NULL, columns->data + row->fee_payer_at, NULL);
+        p2l_store64(step->replay_key, row->valid_until);
+        memcpy(step->replay_key + 8, columns->ids + 32 * (start + i), 32);
+        replays[i].key = step->replay_key;
+        for (uint32_t k = 0; k < row->operation_count; k++) {
+            struct operation *operation = &window->operations[window->operation_count];
+            union terms *terms = &window->terms[window->operation_count++];
+            if (!next_operation(&reader, operation, terms)) {
+                window->count = i;
+                break;
+            }
+            operation->account_at = window_account(window, first, operation->account);
+            operation->other_at = window_account(window, first, operation->other);
+            if (is_dealing(operation))
+                continue;
+            operation->source = p2l_books_row(books, HOLDINGS, operation->asset, operation->account, NULL);
+            operation->target = target_row(books, operation, &terms->offer);
+        }
+    }
+    p2l_state_search(execution->state, ACCOUNTS, window->accounts, window->account_count);
+    rows_search(execution, HOLDINGS, known);
+    rows_search(execution, LOCKS, known);
+    if (books->counts[OFFERS] > 0)
+        rows_search(execution, OFFERS, known);
+    if (execution->place->fee != 0)
+        rows_search(execution, NATIVE, known);
+    p2l_state_search(execution->state, REPLAY, replays, window->count);
+    for (size_t i = 0; i < window->count; i++)
+        window->steps[i].remembered = replays[i].value.data != NULL;
+    return P2L_OK;
+}
+
+/* Whether the table holds the step's row: it did when the call began, or an earlier step makes it. */
+static int is_remembered(const struct execution *execution, const struct step *step)
+{
+    return step->remembered || p2l_memory_holds(&execution->memory, step->replay_key);
+}
+
+/* Rules --------------------------------------------------------------------------------------------------------- */
+
+/* The value of an account whose head is `[1, 0 (flags), ...`; the reader stands behind the flags. */
+static int check_row(struct p2l_span value, struct p2l_reader *reader)
+{
+    uint64_t flags;
+    if (value.data == NULL)
+        return P2L_REASON_UNKNOWN_ACCOUNT;
+    *reader = p2l_reader_over(value);
+    if (!p2l_read_versioned(reader, 3) || !p2l_read_uint(reader, &flags) || flags != 0)
+        return UNDECIDED;
+    return P2L_REASON_OK;
+}
+
+static int check_account(const struct p2l_search *account)
+{
+    struct p2l_reader reader;
+    return check_row(account->value, &reader);
+}
+
+/* Whether operations go on with an asset: none, unknown_asset, or UNDECIDED. */
+static int check_asset(const struct execution *execution, const struct p2l_asset *asset)
+{
+    const uint64_t judged = execution->conditions != NULL ? P2L_ASSET_JUDGED : 0;
+    if (!asset->is_there)
+        return P2L_REASON_UNKNOWN_ASSET;
+    return asset->is_readable && (asset->flags & ~judged) == 0 ? P2L_REASON_OK : UNDECIDED;
+}
+
+/* Nearly all accounts have one key: `[1, 0, [t, [[key, w]], v]]` with t, w and v below 128. */
+static int one_key_policy(struct p2l_span value, const uint8_t **key, int *enough)
+{
+    static const uint8_t HEAD[4] = {0x93, 0x01, 0x00, 0x93}, MIDDLE[4] = {0x91, 0x92, 0xc4, 0x20};
+    const uint8_t *data = value.data;
+    if (value.size != 43 || memcmp(data, HEAD, 4) != 0 || memcmp(data + 5, MIDDLE, 4) != 0)
+        return 0;
+    if (data[4] < 1 || data[4] > 0x7f || data[41] < data[4] || data[41] > 0x7f || data[42] < 1 || data[42] > 0x7f)
+        return 0;
+    *key = data + 9;
+    *enough = 1;
+    return 1;
+}
+
+/* Rule 4 for one account. Keys and signers ascend, so one walk over both finds the common ones. */
+static int check_authority(const struct p2l_search *account, const uint8_t *signers, size_t signer_count)
+{
+    struct p2l_reader reader;
+    struct p2l_policy policy;
+    uint64_t weight = 0;
+    size_t signer = 0;
+    const uint8_t *key;
+    int reason, enough;
+    if (account->value.data != NULL && one_key_policy(account->value, &key, &enough)) {
+        for (; signer < signer_count; signer++)
+            if (memcmp(signers + 32 * signer, key, 32) == 0)
+                return P2L_REASON_OK;
+        return P2L_REASON_UNAUTHORISED;
+    }
+    reason = check_row(account->value, &reader);
+    if (reason != P2L_REASON_OK)
+        return reason;
+    if (!p2l_read_policy(&reader, &policy) || reader.position != reader.end)
+        return UNDECIDED;
+    for (size_t i = 0; i < policy.count; i++) {
+        while (signer < signer_count && memcmp(signers + 32 * signer, policy.keys[i], 32) < 0)
+            signer++;
+        if (signer < signer_count && memcmp(signers + 32 * signer, policy.keys[i], 32) == 0)
+            weight += policy.weights[i]; /* at most 16 weights below 2^32 */
+    }
+    return weight >= policy.threshold ? P2L_REASON_OK : P2L_REASON_UNAUTHORISED;
+}
+
+/* Whether the rules of an asset allow a transfer or a lock: if so, 1, and its holders are counted. Rows may move. */
+static int rules_allow(struct execution *execution, struct p2l_asset *asset, const struct operation *operation)
+{
+    if ((asset->flags & ASSET_PERMISSIONED) &&
+        !p2l_is_permitted(execution->conditions, operation->number, operation->account, operation->asset,
+                          operation->amount))
+        return 0;
+    return operation->number != TRANSFER ||
+           p2l_asset_passes(asset, execution->conditions, &execution->books, execution->state, operation->account,
+                            operation->other, operation->amount);
+}
+
+/* An offer is placed, or left to the rules in Python. */
+static int place_offer(struct execution *execution, const struct operation *operation, const struct p2l_offer *offer)
+{
+    struct p2l_books *books = &execution->books;
+    struct p2l_books_row *source, *placed = &books->rows[operation->target];
+    const uint8_t *maker, *taker;
+    struct p2l_span row;
+    size_t number;
+
+    if (operation->amount == 0 || placed->value.data != NULL || placed->amounts[0] != 0 ||
+        execution->place->time_ms > offer->expires_ms || memcmp(offer->gives, offer->takes, 16) == 0 ||
+        !p2l_asset_find(&execution->assets, execution->state, offer->takes)->is_there ||
+        check_asset(execution, p2l_asset_find(&execution->assets, execution->state, offer->gives)) != P2L_REASON_OK)
+        return UNDECIDED;
+    if (offer->taker != NULL &&
+        (!p2l_state_get(execution->state, ACCOUNTS, offer->taker, &row) ||
+         !p2l_holder_of(execution->state, offer->by, &maker) ||
+         !p2l_holder_of(execution->state, offer->taker, &taker) || memcmp(maker, taker, 32) == 0))
+        return UNDECIDED;
+    if (!p2l_is_permitted(execution->conditions, PLACE_OFFER, offer->by, offer->gives, operation->amount))
+        return UNDECIDED;
+    source = p2l_books_read(books, operation->source);
+    if (source == NULL || source->amounts[0] < operation->amount)
+        return UNDECIDED;
+    number = p2l_offers_add(&execution->offers, offer, operation->target);
+    if (number == 0)
+        return UNDECIDED;
+    p2l_books_note(books, source);
+    p2l_books_note(books, placed);
+    source->amounts[0] -= operation->amount;
+    source->amounts[1] += operation->amount;
+    placed->amounts[0] = number;
+    return P2L_REASON_OK;
+}
+
+static int release(struct execution *execution, const struct operation *operation)
+{
+    struct p2l_books *books = &execution->books;
+    const uint64_t amount = operation->amount;
+    struct p2l_books_row *source, *lock = p2l_books_read(books, operation->target);
+    if (lock == NULL)
+        return UNDECIDED;
+    if (lock->amounts[0] < amount)
+        return P2L_REASON_INSUFFICIENT_LOCKED;
+    if (check_account(&execution->window.accounts[operation->account_at]) == UNDECIDED)
+        return UNDECIDED; /* guards are asked about it, though nobody needs its signature */
+    source = p2l_books_read(books, operation->source);
+    if (source == NULL || source->amounts[1] < amount)
+        return UNDECIDED;
+    p2l_books_note(books, lock);
+    p2l_books_note(books, source);
+    lock->amounts[0] -= amount;
+    source->amounts[1] -= amount;
+    source->amounts[0] += amount;
+    return P2L_REASON_OK;
+}
+
+/* Rule 6 for one operation. */
+static int apply(struct execution *execution, const struct operation *operation)
+{
+    struct p2l_books *books = &execution->books;
+    const uint64_t amount = operation->amount;
+    struct p2l_books_row *source, *target;
+    const union terms *terms = &execution->window.terms[operation - execution->window.operations];
+    struct p2l_asset *asset;
+    int reason;
+
+    if (operation->number == PLACE_OFFER)
+        return place_offer(execution, operation, &terms->offer);
+    if (operation->number == INSTRUCT)
+        return p2l_enter(&execution->dealings, &terms->instruct) ? P2L_REASON_OK : UNDECIDED;
+    if (operation->number == AFFIRM)
+        return p2l_affirm(&execution->dealings, &terms->affirm) ? P2L_REASON_OK : UNDECIDED;
+    if (operation->number == SETTLE)
+        return p2l_settle(&execution->dealings, &terms->settle) ? P2L_REASON_OK : UNDECIDED;
+    if (operation->number == TAKE_OFFER)
+        return p2l_take(&execution->dealings, &terms->take) ? P2L_REASON_OK : UNDECIDED;
+    if (amount == 0)
+        return P2L_REASON_ZERO_AMOUNT;
+    if (operation->number != RELEASE) {
+        if (memcmp(operation->account, operation->other, 32) == 0)
+            return P2L_REASON_SAME_ACCOUNT;
+        reason = check_account(&execution->window.accounts[operation->other_at]);
+        if (reason != P2L_REASON_OK)
+            return reason;
+    }
+    asset = p2l_asset_find(&execution->assets, execution->state, operation->asset);
+    reason = check_asset(execution, asset);
+    if (reason != P2L_REASON_OK)
+        return reason;
+    if (operation->number == RELEASE)
+        return release(execution, operation);
+
+    source = p2l_books_read(books, operation->source);
+    if (source == NULL)
+        return UNDECIDED;
+    if (source->amounts[0] < amount)
+        return P2L_REASON_INSUFFICIENT_FREE;
+    target = p2l_books_read(books, operation->target);
+    if (target == NULL)
+        return UNDECIDED;
+    if (operation->number == TRANSFER && target->amounts[0] + target->amounts[1] > UINT64_MAX - amount)
+        return P2L_REASON_OVERFLOW;
+    if (target->amounts[0] > UINT64_MAX - amount)
+        return UNDECIDED;
+    if (asset->flags != 0) {
+        if (!rules_allow(execution, asset, operation))
+            return UNDECIDED;
+        source = &books->rows[operation->source];
+        target = &books->rows[operation->target];
+    }
+    p2l_books_note(books, source);
+    p2l_books_note(books, target);
+    source->amounts[0] -= amount;
+    target->amounts[0] += amount;
+    if (operation->number == LOCK)
+        source->amounts[1] += amount;
+    return P2L_REASON_OK;
+}
+
+static void decide(uint8_t code[4], int reason, unsigned operation)
+{
+    code[0] = (uint8_t)(reason >> 8);
+    code[1] = (uint8_t)reason;
+    code[2] = (uint8_t)(operation >> 8);
+    code[3] = (uint8_t)operation;
+}
+
+/* One transaction of the window. P2L_OK: decided, and its code written. */
+static int execute_one(struct execution *execution, size_t start, size_t index, uint8_t code[4])
+{
+    const struct p2l_columns *columns = execution->columns;
+    const struct p2l_row *row = &columns->rows[start + index];
+    const uint8_t *signers = columns->public_keys + 32 * (size_t)row->first_signature;
+    struct window *window = &execution->window;
+    struct step *step = &window->steps[index];
+    const struct operation *operations = window->operations + step->operations_at;
+    struct p2l_books_row *payer = NULL;
+    uint64_t due = 0;
+    size_t moved;
+    int reason;
+    uint32_t i, checked = step->payer_at;
+
+    /* Rules 1 to 3 */
+    if (row->valid_until < execution->place->height)
+        reason = P2L_REASON_EXPIRED;
+    else if (row->valid_until - execution->place->height > execution->place->replay_window)
+        reason = P2L_REASON_TOO_FAR_AHEAD;
+    else if (is_remembered(execution, step))
+        reason = P2L_REASON_DUPLICATE;
+    else if (execution->place->fee != 0 && execution->place->fee > row->max_fee / row->operation_count)
+        reason = P2L_REASON_FEE_TOO_LOW;
+    else /* Rule 4: the payer of the fee, then the debited side of every operation */
+        reason = check_authority(&window->accounts[step->payer_at], signers, row->signature_count);
+    if (reason == UNDECIDED)
+        return UNDECIDED;
+    if (reason != P2L_REASON_OK) {
+        decide(code, reason, WHOLE_TRANSACTION);
+        return P2L_OK;
+    }
+    for (i = 0; i < row->operation_count; i++) {
+        uint32_t debited = operations[i].number == RELEASE ? operations[i].other_at : operations[i].account_at;
+        if (debited == checked)
+            continue;
+        reason = check_authority(&window->accounts[debited], signers, row->signature_count);
+        if (reason == UNDECIDED)
+            return UNDECIDED;
+        if (reason != P2L_REASON_OK) {
+            decide(code, reason, i);
+            return P2L_OK;
+        }
+        checked = debited;
+    }
+
+    /* Rule 5: the fee. No plain operation touches native money, so that it can be taken when all else is decided. */
+    if (execution->place->fee != 0) {
+        due = execution->place->fee * row->operation_count; /* at most max_fee */
+        payer = p2l_books_read(&execution->books, step->payer_row);
+        if (payer == NULL || execution->collected > UINT64_MAX - due)
+            return UNDECIDED;
+        if (payer->amounts[0] < due) {
+            decide(code, P2L_REASON_CANNOT_PAY_FEE, WHOLE_TRANSACTION);
+            return P2L_OK;
+        }
+    }
+
+    /* Rule 6. From here on the transaction is remembered, whether it succeeds or fails. */
+    execution->dealings.journal.transaction = (uint32_t)(start + index);
+    moved = execution->dealings.moved->size;
+    for (i = 0; i < row->operation_count; i++) {
+        reason = apply(execution, &operations[i]);
+        if (reason != P2L_REASON_OK)
+            break;
+    }
+    if (reason == P2L_REASON_OK) {
+        i = 0;
+        p2l_books_keep(&execution->books);
+        p2l_journal_keep(&execution->dealings.journal);
+    } else {
+        p2l_books_take_back(&execution->books);
+        p2l_journal_take_back(&execution->dealings.journal);
+        execution->dealings.moved->size = moved;
+        if (execution->dealings.journal.status != P2L_OK)
+            return execution->dealings.journal.status;
+        if (reason == UNDECIDED)
+            return UNDECIDED;
+    }
+    if (payer != NULL) {
+        payer = &execution->books.rows[step->payer_row]; /* rows may have moved */
+        payer->amounts[0] -= due;
+        payer->changed = 1;
+        execution->collected += due;
+    }
+    p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, i);
+    decide(code, reason, i);
+    return P2L_OK;
+}
+
+int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size_t start, const struct p2l_place *place,
+                uint8_t *codes, uint64_t *collected, struct p2l_written *written, struct p2l_moved *moved,
+                size_t *next)
+{
+    const uint64_t fee = place->fee;
+    struct step steps[STEPS_MAX];
+    enum { EXPECTED_MAX = 1 << 15 };
+    struct execution execution;
+    size_t expected = 0; /* rows: at most two for each operation, one for a fee; the books grow from there on */
+    int status = P2L_OK;
+
+    if (p2l_state_width(state, ACCOUNTS) != 32 || p2l_state_width(state, ASSETS) != 16 ||
+        p2l_state_width(state, HOLDINGS) != 48 || p2l_state_width(state, LOCKS) != 80 ||
+        p2l_state_width(state, REPLAY) != 40 || (fee != 0 && p2l_state_width(state, NATIVE) != 32))
+        return P2L_WRONG_TABLES;
+    memset(&execution, 0, sizeof execution);
+    execution.state = state;
+    execution.columns = columns;
+    execution.place = place;
+    if (place->judges_rules) /* without memory for them they stay undecided */
+        execution.conditions = p2l_conditions_open(state, place->time_ms);
+    execution.dealings.conditions = execution.conditions;
+    execution.dealings.journal.state = state;
+    execution.dealings.journal.written = written;
+    execution.dealings.books = &execution.books;
+    execution.dealings.assets = &execution.assets;
+    execution.dealings.moved = moved;
+    execution.dealings.height = place->height;
+    execution.dealings.time_ms = place->time_ms;
+    execution.window.steps = steps;
+    execution.books.secret = execution.memory.secret = execution.assets.secret = execution.secret;
+    p2l_random((uint8_t *)execution.secret, sizeof execution.secret); /* without it the prints are no secret */
+    for (size_t i = start; i < columns->count && expected < EXPECTED_MAX; i++) {
+        if (!is_for_bulk(&execution, &columns->rows[i]))
+            break;
+        expected += 2 * columns->rows[i].operation_count + (fee != 0);
+    }
+    if (!p2l_books_reserve(&execution.books, expected < EXPECTED_MAX ? expected : EXPECTED_MAX))
+        status = P2L_NO_MEMORY;
+    while (status == P2L_OK && start < columns->count && is_for_bulk(&execution, &columns->rows[start])) {
+        size_t i = 0;
+        status = window_open(&execution, start);
+        if (status == P2L_OK && execution.window.count == 0)
+            status = UNDECIDED;
+        for (; status == P2L_OK && i < execution.window.count; i++) {
+            status = execute_one(&execution, start, i, codes + 4 * (start + i));
+            if (status != P2L_OK)
+                break;
+        }
+        start += i;
+    }
+    if (status == P2L_OK || status == UNDECIDED) {
+        status = p2l_books_write(&execution.books, state);
+        if (status == P2L_OK)
+            status = p2l_offers_write(&execution.offers, &execution.books, state, place->height, place->time_ms);
+        if (status == P2L_OK)
+            status = p2l_memory_write(&execution.memory, state);
+    }
+    p2l_conditions_close(execution.conditions);
+    p2l_books_free(&execution.books);
+    p2l_memory_free(&execution.memory);
+    p2l_offers_free(&execution.offers);
+    p2l_dealings_free(&execution.dealings);
+    free(execution.window.operations);
+    free(execution.window.terms);
+    free(execution.window.accounts);
+    free(execution.window.rows);
+    *collected = execution.collected;
+    *next = start;
+    return status;
+}
+
+int p2l_movements_next(struct p2l_movements *walk, struct p2l_movement *movement)
+{
+    static const uint8_t SUCCESS[4] = {0};
+    const struct p2l_columns *columns = walk->columns;
+    for (; walk->next < walk->end; walk->next++, walk->operation = 0) {
+        const struct p2l_row *row = &columns->rows[walk->next];
+        struct p2l_reader reader = {columns->data, walk->operation > 0 ? walk->position : row->operations_at, row->end, 0, 0};
+        struct operation operation;
+        union terms terms;
+        if (!row->bulk || memcmp(walk->codes + 4 * walk->next, SUCCESS, 4) != 0)
+            continue;
+        while (walk->operation < row->operation_count && next_operation(&reader, &operation, &terms)) {
+            movement->operation = walk->operation++;
+            walk->position = reader.position;
+            if (is_dealing(&operation))
+                continue;
+            movement->transaction = walk->next;
+            movement->code = operation.number;
+            movement->amount = operation.amount;
+            movement->asset = operation.asset;
+            movement->source = operation.account;
+            movement->target = operation.number == TRANSFER ? operation.other : operation.account;
+            movement->controller = operation.number == TRANSFER ? NULL : operation.other;
+            if (operation.number == PLACE_OFFER) {
+                p2l_offer_id(&terms.offer, walk->offer);
+                movement->controller = walk->offer;
+            }
+            return 1;
+        }
+    }
+    return 0;
+}

@@ -1,0 +1,74 @@
+/* The number of holders of an asset, and the total of each holder; see holders.h. */
+
+#include "market/holders.h"
+
+/* Under which the holders are counted. */
+static const uint8_t NOBODY[32] = {0};
+
+/* One who has nothing and will get something. */
+static int is_coming(const uint64_t sum[2])
+{
+    return sum[0] == 0 && sum[1] > 0;
+}
+
+/* Whether present / whole > ppm / 1,000,000. */
+static int exceeds(uint64_t present, uint64_t ppm, uint64_t whole)
+{
+    uint64_t present_high = 0, most_high = 0;
+    uint64_t present_low = p2l_multiply_add(present, 1000000, 0, &present_high);
+    uint64_t most_low = p2l_multiply_add(ppm, whole, 0, &most_high);
+    return present_high != most_high ? present_high > most_high : present_low > most_low;
+}
+
+/* The limits of numbers and shares. Sums: amount, promised; that of the taker has room for the amount. `count`: how many hold,
+ * and how many more will. */
+static int is_within(const struct p2l_holder_rules *rules, const uint64_t giver[2], const uint64_t taker[2],
+                     const uint64_t count[2], uint64_t amount)
+{
+    if (rules->most_holders != 0 && taker[0] == 0 && taker[1] == 0) {
+        uint64_t leaves = giver[0] == amount && giver[1] == 0;
+        if (count[0] + count[1] + 1 - leaves > rules->most_holders)
+            return 0;
+    }
+    return rules->most_share_ppm == 0 || !exceeds(taker[0] + taker[1] + amount, rules->most_share_ppm, rules->whole);
+}
+
+int p2l_holders_move(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
+                     const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount)
+{
+    const uint8_t *giver, *taker;
+    struct p2l_books_row *from, *to, *counts;
+    uint32_t from_at, to_at, counts_at;
+
+    if (!p2l_holder_of(state, source, &giver) || !p2l_holder_of(state, target, &taker))
+        return 0;
+    if (memcmp(giver, taker, 32) == 0)
+        return 1;
+    if (!p2l_books_reserve(books, 3))
+        return 0;
+    from_at = p2l_books_find(books, state, HOLDER_SUMS, rules->asset, giver);
+    to_at = p2l_books_find(books, state, HOLDER_SUMS, rules->asset, taker);
+    counts_at = p2l_books_find(books, state, HOLDER_SUMS, rules->asset, NOBODY);
+    from = p2l_books_read(books, from_at);
+    to = p2l_books_read(books, to_at);
+    counts = p2l_books_read(books, counts_at);
+    /* No state that grew by the rules has a giver who is not counted. */
+    if (from == NULL || to == NULL || counts == NULL || from->amounts[0] < amount || counts->amounts[0] == 0 ||
+        to->amounts[0] + to->amounts[1] > UINT64_MAX - amount || (is_coming(to->amounts) && counts->amounts[1] == 0))
+        return 0;
+    if (memcmp(taker, rules->issuer, 32) != 0 &&
+        (!p2l_may_hold(conditions, rules, taker) ||
+         !is_within(rules, from->amounts, to->amounts, counts->amounts, amount)))
+        return 0;
+
+    p2l_books_note(books, from);
+    p2l_books_note(books, to);
+    p2l_books_note(books, counts);
+    counts->amounts[0] += to->amounts[0] == 0;
+    counts->amounts[1] -= (uint64_t)is_coming(to->amounts);
+    to->amounts[0] += amount;
+    from->amounts[0] -= amount;
+    counts->amounts[0] -= from->amounts[0] == 0;
+    counts->amounts[1] += (uint64_t)is_coming(from->amounts);
+    return 1;
+}

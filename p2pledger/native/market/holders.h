@@ -1,0 +1,17 @@
+/* The holders of an asset in a bulk execution (holders.c), counted as in ledger/market/conditions/holders.py. */
+
+#ifndef P2L_HOLDERS_H
+#define P2L_HOLDERS_H
+
+#include "state/books.h"
+#include "market/conditions.h"
+
+/* Most notes that one movement makes in the books. */
+enum { P2L_HOLDERS_NOTES = 3 };
+
+/* Counts units that go from one account to another, if the rules of their asset let the taker hold them: 1; else 0, and
+ * nothing has changed: so too where memory runs out. Rows of the books may move. */
+int p2l_holders_move(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
+                     const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount);
+
+#endif

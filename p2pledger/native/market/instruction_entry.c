@@ -1,0 +1,374 @@
+/* Entry, matching and affirmation of settlement instructions; see trades.h. */
+
+#include "market/trades.h"
+
+#include "market/credit.h"
+#include "market/matching.h"
+
+/* Most participants: both sides, and a giver for each leg. */
+enum { PARTICIPANTS_MAX = 2 + P2L_LEGS_MAX };
+
+/* Parts of an instruction --------------------------------------------------------------------------------------- */
+
+/* Whether the account exists, and its party is not expelled. */
+static int may_trade(const struct p2l_state *state, const uint8_t *account)
+{
+    struct p2l_span row;
+    struct p2l_reader reader;
+    uint64_t flags;
+    if (!p2l_state_get(state, ACCOUNTS, account, &row))
+        return 0;
+    reader = p2l_reader_over(row);
+    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) && !(flags & ACCOUNT_EXPELLED);
+}
+
+static int read_kind(const struct p2l_state *state, const uint8_t *asset, uint64_t *kind)
+{
+    struct p2l_span row;
+    struct p2l_reader reader;
+    uint64_t flags;
+    if (!p2l_state_get(state, ASSETS, asset, &row))
+        return 0;
+    reader = p2l_reader_over(row);
+    return p2l_read_versioned(&reader, 8) && p2l_read_uint(&reader, &flags) && p2l_read_uint(&reader, kind);
+}
+
+/* The legs of an instruction with the kinds of their assets: their number, or -1 if that is not for this path. */
+static int read_legs(const struct p2l_state *state, const uint8_t id[32], struct p2l_leg legs[P2L_LEGS_MAX],
+                     uint64_t kinds[P2L_LEGS_MAX])
+{
+    int count = p2l_legs_of(state, id, legs, P2L_LEGS_MAX);
+    for (int i = 0; i < count; i++)
+        if (!read_kind(state, legs[i].asset, &kinds[i]))
+            return -1;
+    return count;
+}
+
+/* The identifier of what this operation makes. */
+static void instruction_id(const struct p2l_instruct *operation, uint8_t id[32])
+{
+    uint8_t named[1 + 32 + 16] = {INSTRUCT};
+    memcpy(named + 1, operation->by, 32);
+    memcpy(named + 33, operation->salt, 16);
+    p2l_sha256_tagged("p2pl.ob1", named, sizeof named, id);
+}
+
+/* The day and the times of an instruction that is entered now; 0 where that is refused. */
+static int set_day(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                   struct p2l_instruction *row)
+{
+    int64_t today = p2l_calendar_day_of(calendar, dealings->time_ms), day;
+    if (row->settle_day < row->trade_day || (int64_t)row->settle_day < today ||
+        !p2l_calendar_settlement_day(calendar, (int64_t)row->settle_day, dealings->time_ms, &day))
+        return 0;
+    row->expires_ms = (uint64_t)p2l_calendar_expiry_ms(calendar, day);
+    /* With its last leg it is judged again, from that day on. */
+    if (!p2l_calendar_settlement_day(calendar, day, dealings->time_ms, &day))
+        return 0;
+    row->effective_day = (uint64_t)day;
+    row->settle_from_ms = (uint64_t)p2l_calendar_opening_ms(calendar, day);
+    row->calendar_version = calendar->version;
+    return 1;
+}
+
+/* One who must agree, unless he is among them already. */
+static int add_participant(struct p2l_journal *journal, struct p2l_instruction *row, const uint8_t *account,
+                           int affirmed)
+{
+    struct p2l_affirmation said;
+    int found = p2l_affirmation_read(journal->state, row->id, account, &said);
+    if (found != 0)
+        return found > 0;
+    memset(&said, 0, sizeof said);
+    memcpy(said.account, account, 32);
+    said.affirmed = affirmed;
+    row->participants++;
+    row->affirmed += (uint64_t)affirmed;
+    return p2l_affirmation_write(journal, row->id, &said);
+}
+
+/* Whether a venue may bring in this leg: two parties trade, and it is on for a security. */
+static int venue_may(const struct p2l_dealings *dealings, const uint8_t *venue, const struct p2l_leg *leg,
+                     uint64_t kind)
+{
+    return p2l_same_party(dealings->journal.state, leg->giver, leg->taker) == 0 &&
+           (kind != KIND_SECURITY || p2l_venue_is_on(dealings->conditions, venue, leg->asset));
+}
+
+/* Whether an account has authorised a venue to instruct for it. */
+static int has_authorised(const struct p2l_state *state, const uint8_t *venue, const uint8_t *account)
+{
+    struct p2l_affirmation said;
+    return p2l_affirmation_read(state, venue, account, &said) == 1 && said.affirmed;
+}
+
+/* Checks and writes the legs, and adds who gives. */
+static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row, const struct p2l_instruct *operation,
+                     struct p2l_leg *legs, uint64_t *kinds)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    const int from_venue = row->origin == ORIGIN_VENUE;
+    struct p2l_reader reader = p2l_reader_over(operation->legs);
+    uint8_t said[32 + 1 + P2L_LEG_MAX];
+    said[32] = 0x94;
+    for (uint32_t i = 0; i < operation->there; i++) {
+        struct p2l_leg *leg = &legs[i];
+        if (!p2l_leg_read(&reader, leg) || leg->amount == 0 || memcmp(leg->giver, leg->taker, 32) == 0 ||
+            !may_trade(journal->state, leg->giver) || !may_trade(journal->state, leg->taker) ||
+            !read_kind(journal->state, leg->asset, &kinds[i]) ||
+            (from_venue && !venue_may(dealings, row->by, leg, kinds[i])) ||
+            !p2l_leg_write(journal, row->id, i, leg) ||
+            !add_participant(journal, row, leg->giver,
+                             from_venue && has_authorised(journal->state, row->by, leg->giver)))
+            return 0;
+        memcpy(said, row->legs_digest, 32);
+        memcpy(said + 33, leg->fields.data, leg->fields.size);
+        p2l_sha256_tagged("p2pl.lg1", said, 33 + leg->fields.size, row->legs_digest);
+    }
+    row->legs_there = operation->there;
+    return 1;
+}
+
+/* Where the chain over the legs begins. */
+static void terms_digest(struct p2l_instruction *row)
+{
+    uint8_t said[1 + P2L_TERMS_MAX] = {0x93};
+    memcpy(said + 1, row->days.data, row->days.size);
+    p2l_sha256_tagged("p2pl.lg1", said, 1 + row->days.size, row->legs_digest);
+}
+
+/* Matching ------------------------------------------------------------------------------------------------------ */
+
+/* Whether the first cash of these legs goes to this account or its party: 1, 0, or -1 if that cannot be read. */
+static int sells(const struct p2l_state *state, const uint8_t *by, const struct p2l_leg *legs, const uint64_t *kinds,
+                 int leg_count)
+{
+    for (int i = 0; i < leg_count; i++)
+        if (kinds[i] == KIND_MONEY)
+            return p2l_same_party(state, by, legs[i].taker);
+    return 0;
+}
+
+/* What the participants of the follower have said counts for the principal too. */
+static int carry(struct p2l_journal *journal, struct p2l_instruction *head, const struct p2l_instruction *tail)
+{
+    struct p2l_affirmation said[PARTICIPANTS_MAX], present;
+    int same_legs = memcmp(head->legs_digest, tail->legs_digest, 32) == 0;
+    int count = p2l_affirmations_of(journal->state, tail->id, said, PARTICIPANTS_MAX);
+    for (int i = 0; i < count; i++) {
+        /* Who instructed agrees to the counterpart within the tolerance; others agreed to the legs that they saw. */
+        int agrees = memcmp(said[i].account, tail->by, 32) == 0 || (said[i].affirmed && same_legs);
+        if (!add_participant(journal, head, said[i].account, 0) ||
+            p2l_affirmation_read(journal->state, head->id, said[i].account, &present) != 1)
+            return 0;
+        head->affirmed += (uint64_t)(agrees && !present.affirmed);
+        head->holds += (uint64_t)(said[i].held && !present.held);
+        present.affirmed |= agrees;
+        present.held |= said[i].held;
+        if (!p2l_affirmation_write(journal, head->id, &present))
+            return 0;
+    }
+    return count >= 0;
+}
+
+/* It is matched: from now on it is due at the settlement times of its calendar, from its day on. The row is not written. */
+static int set_matched(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, struct p2l_instruction *row)
+{
+    int64_t day = (int64_t)row->effective_day;
+    const char *reason = p2l_calendar_day_of(calendar, dealings->time_ms) < day ? "FUTU" : "CYCL";
+    row->matched = MATCHED;
+    row->rule_size = 0;
+    p2l_instruction_reason(row, row->holds != 0 ? "PREA" : reason);
+    return p2l_use_limits(dealings, row) &&
+           p2l_instruction_due(&dealings->journal, row, DUE_SETTLE,
+                               (uint64_t)p2l_calendar_first_attempt_ms(calendar, day, dealings->time_ms));
+}
+
+/* The two become one, of which `head` is the principal. */
+static int join(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, struct p2l_instruction *head,
+                struct p2l_instruction *tail)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    if (!p2l_instruction_due(journal, tail, 0, 0) || !carry(journal, head, tail))
+        return 0;
+    tail->has_pair = head->has_pair = 1;
+    memcpy(tail->pair, head->id, 32);
+    memcpy(head->pair, tail->id, 32);
+    tail->is_principal = 0;
+    if (head->effective_day < tail->effective_day)
+        head->effective_day = tail->effective_day;
+    head->settle_from_ms = (uint64_t)p2l_calendar_opening_ms(calendar, (int64_t)head->effective_day);
+    return set_matched(dealings, calendar, head) && p2l_instruction_write_both(journal, head, tail);
+}
+
+/* The counterpart was found: the seller's instruction becomes the principal; without one, that which came first. */
+static int join_seller(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, struct p2l_instruction *row,
+                       int is_selling, const uint8_t found[32])
+{
+    const struct p2l_state *state = dealings->journal.state;
+    struct p2l_instruction other;
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    uint64_t kinds[P2L_LEGS_MAX];
+    int count = read_legs(state, found, legs, kinds), other_sells;
+    if (count < 0 || !p2l_instruction_read(state, found, &other))
+        return 0;
+    other_sells = sells(state, other.by, legs, kinds, count);
+    if (other_sells < 0)
+        return 0;
+    return is_selling && !other_sells ? join(dealings, calendar, row, &other) : join(dealings, calendar, &other, row);
+}
+
+/* It waits until it expires. */
+static int keep_waiting(struct p2l_dealings *dealings, struct p2l_instruction *row, const char *reason)
+{
+    p2l_instruction_reason(row, reason);
+    return p2l_instruction_due(&dealings->journal, row, DUE_INSTRUCTION_EXPIRY, row->expires_ms + 1) &&
+           p2l_instruction_write(&dealings->journal, row);
+}
+
+/* It waits for its counterpart, and says in what the nearest one differs. */
+static int wait_for_counterpart(struct p2l_dealings *dealings, struct p2l_instruction *row,
+                                const struct p2l_own_statement *mine)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    struct p2l_instruction other;
+    const char *reason = "CMIS";
+    uint8_t id[32];
+    int found = p2l_matching_nearest(journal->state, mine, id, &reason);
+    if (found < 0)
+        return 0;
+    if (found > 0) {
+        if (!p2l_instruction_read(journal->state, id, &other))
+            return 0;
+        p2l_instruction_reason(&other, reason);
+        if (!p2l_instruction_write(journal, &other))
+            return 0;
+    }
+    return p2l_matching_wait(journal, row->id, mine) && keep_waiting(dealings, row, reason);
+}
+
+/* A party instructs a trade, mostly with another one that it names; or a venue what was traded there. */
+static int may_instruct(const struct p2l_dealings *dealings, const struct p2l_instruction *row)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    if (!p2l_is_permitted(dealings->conditions, INSTRUCT, row->by, NULL, 0))
+        return 0;
+    if (row->origin == ORIGIN_VENUE)
+        return row->counterparty == NULL && p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1;
+    return row->counterparty == NULL ||
+           (may_trade(state, row->counterparty) && p2l_same_party(state, row->by, row->counterparty) == 0);
+}
+
+/* Of a venue's trade in money alone nobody's authority counts: that is left to the rules. */
+static int moves_security(const uint64_t *kinds, int count)
+{
+    while (count-- > 0)
+        if (kinds[count] == KIND_SECURITY)
+            return 1;
+    return 0;
+}
+
+int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    const struct p2l_state *state = journal->state;
+    const struct p2l_calendar *calendar;
+    struct p2l_instruction row;
+    struct p2l_own_statement mine;
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    uint64_t kinds[P2L_LEGS_MAX];
+    struct p2l_span present;
+    uint8_t found[32];
+    int count = (int)operation->there, is_selling, is_found;
+
+    if (operation->there != operation->leg_count || operation->there > P2L_LEGS_MAX || dealings->time_ms > P2L_TIME_MAX ||
+        !p2l_instruction_begin(&row, operation) || !may_instruct(dealings, &row))
+        return 0;
+    instruction_id(operation, row.id);
+    if (p2l_state_get(state, INSTRUCTIONS, row.id, &present))
+        return 0;
+    calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
+    if (calendar == NULL || !set_day(dealings, calendar, &row))
+        return 0;
+    terms_digest(&row);
+    row.processing = ACCEPTED;
+    row.entry = (struct p2l_moment){dealings->height, dealings->time_ms};
+    if (!add_participant(journal, &row, row.by, 1) ||
+        (row.counterparty != NULL && !add_participant(journal, &row, row.counterparty, 0)) ||
+        !take_legs(dealings, &row, operation, legs, kinds))
+        return 0;
+    if (row.origin == ORIGIN_VENUE && !(moves_security(kinds, count) && p2l_use_commitments(dealings, &row, legs, count)))
+        return 0;
+    if (row.origin == ORIGIN_VENUE || (row.counterparty == NULL && row.affirmed == row.participants))
+        return set_matched(dealings, calendar, &row) && p2l_instruction_write(journal, &row);
+    if (row.counterparty == NULL)
+        return keep_waiting(dealings, &row, "NMAT");
+    if (!p2l_statement_make(&mine, &row, legs, kinds, count))
+        return 0;
+    is_found = p2l_matching_find(state, &mine, found);
+    if (is_found <= 0)
+        return is_found == 0 && wait_for_counterpart(dealings, &row, &mine);
+    is_selling = sells(state, row.by, legs, kinds, count);
+    return is_selling >= 0 && p2l_matching_strike_counterpart(journal, found, &mine) &&
+           join_seller(dealings, calendar, &row, is_selling, found);
+}
+
+/* Affirming ----------------------------------------------------------------------------------------------------- */
+
+/* Takes what was said of an instruction away from where its counterpart would look. */
+static int strike(struct p2l_journal *journal, const struct p2l_instruction *row)
+{
+    struct p2l_own_statement mine;
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    uint64_t kinds[P2L_LEGS_MAX];
+    int count = read_legs(journal->state, row->id, legs, kinds);
+    return count >= 0 && p2l_statement_make(&mine, row, legs, kinds, count) &&
+           p2l_matching_strike(journal, row->id, &mine);
+}
+
+int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    struct p2l_instruction row, follower;
+    struct p2l_affirmation said;
+    const struct p2l_calendar *calendar;
+    int matches;
+
+    if (dealings->time_ms > P2L_TIME_MAX ||
+        !p2l_is_permitted(dealings->conditions, AFFIRM, operation->account, NULL, 0) ||
+        !p2l_instruction_read(journal->state, operation->instruction, &follower) ||
+        !p2l_instruction_read(journal->state, follower.is_principal ? follower.id : follower.pair, &row) ||
+        (row.has_pair && !p2l_instruction_read(journal->state, row.pair, &follower)) ||
+        p2l_affirmation_read(journal->state, row.id, operation->account, &said) != 1 || row.processing != ACCEPTED ||
+        row.settlement == SETTLED || row.irrevocable.height != 0 || row.irrevocable.time_ms != 0 ||
+        row.due_kind == DUE_CYCLE || memcmp(operation->legs_digest, row.legs_digest, 32) != 0 ||
+        row.leg_count > P2L_LEGS_MAX /* its legs are charged to the block, in Python */)
+        return 0;
+    if (said.affirmed)
+        return 1;
+    if (row.matched != MATCHED && !may_trade(journal->state, row.by))
+        return 0;
+    said.affirmed = 1;
+    row.affirmed++;
+    if (!p2l_affirmation_write(journal, row.id, &said) || (row.matched == MATCHED && !p2l_use_limits(dealings, &row)))
+        return 0;
+    if (row.has_pair)
+        return p2l_instruction_write_both(journal, &row, &follower);
+    if (row.matched == MATCHED)
+        return p2l_instruction_write(journal, &row);
+    if (row.counterparty == NULL) {
+        matches = row.affirmed == row.participants;
+        if (!matches)
+            p2l_instruction_reason(&row, "NMAT");
+    } else {
+        matches = memcmp(row.counterparty, operation->account, 32) == 0;
+        if (matches && !strike(journal, &row))
+            return 0;
+    }
+    if (matches) {
+        calendar = p2l_calendar_find(&dealings->calendars, journal->state, row.calendar);
+        if (calendar == NULL || !set_matched(dealings, calendar, &row))
+            return 0;
+    }
+    return p2l_instruction_write(journal, &row);
+}

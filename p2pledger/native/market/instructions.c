@@ -1,0 +1,351 @@
+/* Rows of settlement instructions: instructions.h. */
+
+#include "market/instructions.h"
+
+/* Instructions -------------------------------------------------------------------------------------------------- */
+
+int p2l_instruct_read(struct p2l_reader *reader, struct p2l_instruct *operation)
+{
+    struct p2l_leg leg;
+    uint64_t number;
+    const uint8_t *bytes;
+    size_t start;
+    if (!p2l_read_bytes(reader, 32, &operation->by) || !p2l_read_bytes(reader, 16, &operation->salt))
+        return 0;
+    start = reader->position;
+    if (!p2l_read_uint(reader, &number) /* origin */ || !p2l_read_binary(reader, 0, 32, &bytes) /* counterparty */ ||
+        !p2l_read_text(reader, 0, SIZE_MAX, &bytes) /* reference */ || !p2l_read_uint(reader, &number) /* trade day */ ||
+        !p2l_read_uint(reader, &number) /* settlement day */ || !p2l_read_text(reader, 0, SIZE_MAX, &bytes) ||
+        !p2l_read_uint(reader, &number) /* tolerance */ || !p2l_read_uint(reader, &operation->leg_count))
+        return 0;
+    operation->terms = (struct p2l_span){reader->data + start, reader->position - start};
+    if (!p2l_read_array(reader, &operation->there))
+        return 0;
+    start = reader->position;
+    for (uint64_t i = 0; i < operation->there; i++)
+        if (!p2l_leg_read(reader, &leg))
+            return 0;
+    operation->legs = (struct p2l_span){reader->data + start, reader->position - start};
+    return 1;
+}
+
+int p2l_affirm_read(struct p2l_reader *reader, struct p2l_affirm *operation)
+{
+    return p2l_read_bytes(reader, 32, &operation->instruction) && p2l_read_bytes(reader, 32, &operation->account) &&
+           p2l_read_bytes(reader, 32, &operation->legs_digest);
+}
+
+int p2l_settle_read(struct p2l_reader *reader, struct p2l_settle *operation)
+{
+    return p2l_read_bytes(reader, 32, &operation->instruction) && p2l_read_bytes(reader, 32, &operation->by);
+}
+
+/* Copies the terms with which these bytes begin, and finds its way through them. */
+static int copy_terms(struct p2l_instruction *row, const uint8_t *written, size_t size)
+{
+    struct p2l_reader reader = {row->terms, 0, size < sizeof row->terms ? size : sizeof row->terms, 0, 0};
+    size_t counterparty_at, days_at, calendar_at;
+    const uint8_t *bytes;
+    uint64_t number;
+    memcpy(row->terms, written, reader.end);
+    if (!p2l_read_bytes(&reader, 32, &row->by) || !p2l_read_uint(&reader, &row->origin))
+        return 0;
+    counterparty_at = reader.position;
+    if (!p2l_read_binary(&reader, 0, 32, &row->counterparty))
+        return 0;
+    if (reader.position == counterparty_at + 2)
+        row->counterparty = NULL;
+    if (!p2l_read_text(&reader, 0, SIZE_MAX, &bytes))
+        return 0;
+    days_at = reader.position;
+    if (!p2l_read_uint(&reader, &row->trade_day) || !p2l_read_uint(&reader, &row->settle_day) ||
+        !p2l_read_text(&reader, 0, SIZE_MAX, &row->calendar.data))
+        return 0;
+    calendar_at = (size_t)(row->calendar.data - row->terms);
+    row->calendar.size = reader.position - calendar_at;
+    row->days = (struct p2l_span){row->terms + days_at, reader.position - days_at};
+    if (!p2l_read_uint(&reader, &number))
+        return 0;
+    row->statement = (struct p2l_span){row->terms + counterparty_at, reader.position - counterparty_at};
+    if (!p2l_read_uint(&reader, &row->leg_count))
+        return 0;
+    row->terms_size = reader.position;
+    return 1;
+}
+
+int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct *operation)
+{
+    uint8_t terms[P2L_TERMS_MAX] = {0xc4, 32};
+    memset(row, 0, sizeof *row);
+    if (34 + operation->terms.size > sizeof terms)
+        return 0;
+    memcpy(terms + 2, operation->by, 32);
+    memcpy(terms + 34, operation->terms.data, operation->terms.size);
+    row->is_principal = 1;
+    return copy_terms(row, terms, 34 + operation->terms.size);
+}
+
+static int read_switch(struct p2l_reader *reader, int *on)
+{
+    uint8_t head;
+    if (!p2l_read_head(reader, &head) || (head != 0xc2 && head != 0xc3))
+        return 0;
+    reader->position++;
+    *on = head == 0xc3;
+    return 1;
+}
+
+static int read_moment(struct p2l_reader *reader, struct p2l_moment *moment)
+{
+    return p2l_read_fields(reader, 2) && p2l_read_uint(reader, &moment->height) &&
+           p2l_read_uint(reader, &moment->time_ms);
+}
+
+/* A text of up to `most` bytes into a place of its own. */
+static int copy_text(struct p2l_reader *reader, size_t most, void *text, size_t *size)
+{
+    const uint8_t *bytes;
+    if (!p2l_read_text(reader, 0, most, &bytes))
+        return 0;
+    *size = (size_t)(reader->data + reader->position - bytes);
+    memcpy(text, bytes, *size);
+    return 1;
+}
+
+int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_instruction *row)
+{
+    struct p2l_span value;
+    struct p2l_reader reader;
+    const uint8_t *bytes;
+    size_t at;
+
+    memset(row, 0, sizeof *row);
+    if (!p2l_state_get(state, INSTRUCTIONS, id, &value))
+        return 0;
+    memcpy(row->id, id, 32);
+    reader = p2l_reader_over(value);
+    if (!p2l_read_versioned(&reader, 33))
+        return 0;
+    if (!copy_terms(row, reader.data + reader.position, reader.end - reader.position))
+        return 0;
+    reader.position += row->terms_size;
+    if (!p2l_read_bytes(&reader, 32, &bytes))
+        return 0;
+    memcpy(row->legs_digest, bytes, 32);
+    if (!p2l_read_uint(&reader, &row->legs_there) || !p2l_read_uint(&reader, &row->processing) ||
+        !p2l_read_uint(&reader, &row->matched) || !p2l_read_uint(&reader, &row->settlement) ||
+        !copy_text(&reader, sizeof row->reason - 1, row->reason, &at) ||
+        !copy_text(&reader, sizeof row->rule, row->rule, &row->rule_size) ||
+        !p2l_read_uint(&reader, &row->participants) || !p2l_read_uint(&reader, &row->affirmed) ||
+        !p2l_read_uint(&reader, &row->holds) || !p2l_read_uint(&reader, &row->cancels))
+        return 0;
+    at = reader.position;
+    if (!p2l_read_binary(&reader, 0, 32, &bytes))
+        return 0;
+    row->has_pair = reader.position == at + 34;
+    if (row->has_pair)
+        memcpy(row->pair, bytes, 32);
+    return read_switch(&reader, &row->is_principal) && p2l_read_uint(&reader, &row->effective_day) &&
+           p2l_read_uint(&reader, &row->settle_from_ms) && p2l_read_uint(&reader, &row->expires_ms) &&
+           p2l_read_uint(&reader, &row->due_kind) && p2l_read_uint(&reader, &row->due_ms) &&
+           read_moment(&reader, &row->entry) && read_moment(&reader, &row->irrevocable) &&
+           read_moment(&reader, &row->final) && p2l_read_uint(&reader, &row->rules_version) &&
+           p2l_read_uint(&reader, &row->calendar_version) && reader.position == reader.end;
+}
+
+/* Writes numbers one behind the other; where the next one goes. */
+static uint8_t *write_numbers(uint8_t *out, const uint64_t *numbers, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        out += p2l_write_uint(out, numbers[i]);
+    return out;
+}
+
+static uint8_t *write_text(uint8_t *out, const void *text, size_t size)
+{
+    if (size < 32) {
+        *out++ = (uint8_t)(0xa0 | size);
+    } else {
+        *out++ = 0xd9;
+        *out++ = (uint8_t)size;
+    }
+    memcpy(out, text, size);
+    return out + size;
+}
+
+static uint8_t *write_moment(uint8_t *out, const struct p2l_moment *moment)
+{
+    *out++ = 0x92;
+    return write_numbers(out, (const uint64_t[2]){moment->height, moment->time_ms}, 2);
+}
+
+int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruction *row)
+{
+    uint8_t value[P2L_INSTRUCTION_MAX] = {0xdc, 0, 33, 1}, *out = value + 4;
+    memcpy(out, row->terms, row->terms_size);
+    out += row->terms_size;
+    *out++ = 0xc4;
+    *out++ = 32;
+    memcpy(out, row->legs_digest, 32);
+    out = write_numbers(out + 32, (const uint64_t[4]){row->legs_there, row->processing, row->matched, row->settlement},
+                        4);
+    out = write_text(out, row->reason, strlen(row->reason));
+    out = write_text(out, row->rule, row->rule_size);
+    out = write_numbers(out, (const uint64_t[4]){row->participants, row->affirmed, row->holds, row->cancels}, 4);
+    *out++ = 0xc4;
+    *out++ = row->has_pair ? 32 : 0;
+    memcpy(out, row->pair, 32);
+    out += row->has_pair ? 32 : 0;
+    *out++ = row->is_principal ? 0xc3 : 0xc2;
+    out = write_numbers(out,
+                        (const uint64_t[5]){row->effective_day, row->settle_from_ms, row->expires_ms, row->due_kind,
+                                            row->due_ms},
+                        5);
+    out = write_moment(out, &row->entry);
+    out = write_moment(out, &row->irrevocable);
+    out = write_moment(out, &row->final);
+    out = write_numbers(out, (const uint64_t[2]){row->rules_version, row->calendar_version}, 2);
+    return p2l_journal_put(journal, INSTRUCTIONS, row->id, value, (size_t)(out - value));
+}
+
+int p2l_instruction_write_both(struct p2l_journal *journal, const struct p2l_instruction *row,
+                               struct p2l_instruction *follower)
+{
+    follower->processing = row->processing;
+    follower->matched = row->matched;
+    follower->settlement = row->settlement;
+    memcpy(follower->reason, row->reason, sizeof row->reason);
+    memcpy(follower->rule, row->rule, sizeof row->rule);
+    follower->rule_size = row->rule_size;
+    follower->effective_day = row->effective_day;
+    follower->settle_from_ms = row->settle_from_ms;
+    follower->irrevocable = row->irrevocable;
+    follower->final = row->final;
+    follower->rules_version = row->rules_version;
+    follower->calendar_version = row->calendar_version;
+    return p2l_instruction_write(journal, row) && p2l_instruction_write(journal, follower);
+}
+
+void p2l_instruction_reason(struct p2l_instruction *row, const char *reason)
+{
+    memset(row->reason, 0, sizeof row->reason);
+    memcpy(row->reason, reason, strlen(reason));
+}
+
+static void due_key(const struct p2l_instruction *row, uint8_t key[41])
+{
+    p2l_store64(key, row->due_ms);
+    key[8] = (uint8_t)row->due_kind;
+    memcpy(key + 9, row->id, 32);
+}
+
+int p2l_instruction_due(struct p2l_journal *journal, struct p2l_instruction *row, uint64_t kind, uint64_t time_ms)
+{
+    static const uint8_t ROW[2] = {0x91, 1};
+    uint8_t key[41];
+    if (row->due_kind != 0) {
+        due_key(row, key);
+        if (!p2l_journal_delete(journal, DUE, key))
+            return 0;
+    }
+    row->due_kind = kind;
+    row->due_ms = kind != 0 ? time_ms : 0;
+    due_key(row, key);
+    return kind == 0 || p2l_journal_put(journal, DUE, key, ROW, sizeof ROW);
+}
+
+/* Legs ---------------------------------------------------------------------------------------------------------- */
+
+static int read_fields(struct p2l_reader *reader, struct p2l_leg *leg)
+{
+    size_t start = reader->position;
+    if (!p2l_read_bytes(reader, 32, &leg->giver) || !p2l_read_bytes(reader, 32, &leg->taker) ||
+        !p2l_read_bytes(reader, 16, &leg->asset) || !p2l_read_uint(reader, &leg->amount))
+        return 0;
+    leg->fields = (struct p2l_span){reader->data + start, reader->position - start};
+    return 1;
+}
+
+int p2l_leg_read(struct p2l_reader *reader, struct p2l_leg *leg)
+{
+    return p2l_read_fields(reader, 4) && read_fields(reader, leg);
+}
+
+static void leg_key(const uint8_t instruction[32], uint32_t index, uint8_t key[36])
+{
+    memcpy(key, instruction, 32);
+    p2l_store32(key + 32, index);
+}
+
+int p2l_leg_write(struct p2l_journal *journal, const uint8_t instruction[32], uint32_t index, const struct p2l_leg *leg)
+{
+    uint8_t key[36], row[2 + P2L_LEG_MAX] = {0x95, 1};
+    leg_key(instruction, index, key);
+    memcpy(row + 2, leg->fields.data, leg->fields.size);
+    return p2l_journal_put(journal, LEGS, key, row, 2 + leg->fields.size);
+}
+
+int p2l_legs_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_leg *legs, int most)
+{
+    uint8_t key[36];
+    for (int count = 0;; count++) {
+        struct p2l_span row;
+        struct p2l_reader reader;
+        leg_key(instruction, (uint32_t)count, key);
+        if (!p2l_state_get(state, LEGS, key, &row))
+            return count;
+        reader = p2l_reader_over(row);
+        if (count == most || !p2l_read_versioned(&reader, 5) || !read_fields(&reader, &legs[count]))
+            return -1;
+    }
+}
+
+/* Affirmations -------------------------------------------------------------------------------------------------- */
+
+static int read_affirmation(struct p2l_span row, const uint8_t *account, struct p2l_affirmation *said)
+{
+    struct p2l_reader reader = p2l_reader_over(row);
+    memcpy(said->account, account, 32);
+    return p2l_read_versioned(&reader, 4) && read_switch(&reader, &said->affirmed) &&
+           read_switch(&reader, &said->held) && read_switch(&reader, &said->cancels);
+}
+
+static void affirmation_key(const uint8_t instruction[32], const uint8_t *account, uint8_t key[64])
+{
+    memcpy(key, instruction, 32);
+    memcpy(key + 32, account, 32);
+}
+
+int p2l_affirmation_read(const struct p2l_state *state, const uint8_t instruction[32], const uint8_t *account,
+                         struct p2l_affirmation *said)
+{
+    uint8_t key[64];
+    struct p2l_span row;
+    affirmation_key(instruction, account, key);
+    if (!p2l_state_get(state, AFFIRMATIONS, key, &row))
+        return 0;
+    return read_affirmation(row, account, said) ? 1 : -1;
+}
+
+int p2l_affirmation_write(struct p2l_journal *journal, const uint8_t instruction[32],
+                          const struct p2l_affirmation *said)
+{
+    uint8_t key[64];
+    const uint8_t row[5] = {0x94, 1, said->affirmed ? 0xc3 : 0xc2, said->held ? 0xc3 : 0xc2,
+                            said->cancels ? 0xc3 : 0xc2};
+    affirmation_key(instruction, said->account, key);
+    return p2l_journal_put(journal, AFFIRMATIONS, key, row, sizeof row);
+}
+
+int p2l_affirmations_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_affirmation *said,
+                        int most)
+{
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    int count = 0;
+    p2l_cursor_open(&cursor, state, AFFIRMATIONS, instruction, 32, NULL);
+    for (; p2l_cursor_next(&cursor, &key, &row); count++)
+        if (count == most || !read_affirmation(row, key.data + 32, &said[count]))
+            return -1;
+    return count;
+}

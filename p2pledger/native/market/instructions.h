@@ -1,0 +1,94 @@
+/* Rows of settlement instructions (instructions.c): INSTRUCTIONS, LEGS, AFFIRMATIONS and their items in DUE, as
+ * settlement/rows.py has them. */
+
+#ifndef P2L_INSTRUCTIONS_H
+#define P2L_INSTRUCTIONS_H
+
+#include "state/journal.h"
+#include "messagepack.h"
+#include "generated/numbers.h"
+
+/* The operation, as it stands in scanned bytes. */
+struct p2l_instruct {
+    const uint8_t *by, *salt;
+    struct p2l_span terms;     /* from the origin to the number of legs: the row repeats them */
+    uint64_t leg_count, there; /* announced, and brought */
+    struct p2l_span legs;      /* these, one behind the other */
+};
+/* Reads the fields behind the operation's code. */
+int p2l_instruct_read(struct p2l_reader *reader, struct p2l_instruct *operation);
+
+struct p2l_affirm {
+    const uint8_t *instruction, *account, *legs_digest;
+};
+int p2l_affirm_read(struct p2l_reader *reader, struct p2l_affirm *operation);
+
+struct p2l_settle {
+    const uint8_t *instruction, *by;
+};
+int p2l_settle_read(struct p2l_reader *reader, struct p2l_settle *operation);
+
+struct p2l_moment {
+    uint64_t height, time_ms;
+};
+
+/* A row of INSTRUCTIONS without days that were closed at short notice. What points, points into `terms`: it is never copied. */
+enum { P2L_TERMS_MAX = 34 + 1 + 34 + 37 + 5 + 5 + 17 + 9 + 3, P2L_INSTRUCTION_MAX = 640, P2L_RULE_MAX = 64 };
+struct p2l_instruction {
+    uint8_t id[32], terms[P2L_TERMS_MAX]; /* from who made it to the number of its legs, as they are written */
+    size_t terms_size;
+    const uint8_t *by, *counterparty; /* counterparty: NULL if none is named */
+    struct p2l_span statement;        /* from the counterparty to the tolerance, as it is written */
+    struct p2l_span days;             /* trade day, settlement day and calendar, as they are written */
+    struct p2l_span calendar;         /* its name */
+    uint64_t origin, trade_day, settle_day, leg_count;
+    uint8_t legs_digest[32];
+    uint64_t legs_there, processing, matched, settlement;
+    char reason[5]; /* four letters, or none */
+    uint8_t rule[P2L_RULE_MAX];
+    size_t rule_size;
+    uint64_t participants, affirmed, holds, cancels;
+    int has_pair, is_principal;
+    uint8_t pair[32];
+    uint64_t effective_day, settle_from_ms, expires_ms, due_kind, due_ms;
+    struct p2l_moment entry, irrevocable, final;
+    uint64_t rules_version, calendar_version;
+};
+/* The row that such an operation begins; 0 if its terms are too long for one. */
+int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct *operation);
+/* 0 if there is no such row, or not one of this form. */
+int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_instruction *row);
+int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruction *row);
+/* Writes a principal, and into the one that follows it what they have in common; `follower` is written over. */
+int p2l_instruction_write_both(struct p2l_journal *journal, const struct p2l_instruction *row,
+                               struct p2l_instruction *follower);
+void p2l_instruction_reason(struct p2l_instruction *row, const char *reason);
+/* Gives it another item in the queue of due work, or with kind 0 none. The row is not written. */
+int p2l_instruction_due(struct p2l_journal *journal, struct p2l_instruction *row, uint64_t kind, uint64_t time_ms);
+
+enum { P2L_LEG_SIDES = 34 + 34 + 18, P2L_LEG_MAX = P2L_LEG_SIDES + 9 };
+struct p2l_leg {
+    const uint8_t *giver, *taker, *asset;
+    uint64_t amount;
+    struct p2l_span fields; /* these, as they are written: the first P2L_LEG_SIDES bytes say who gives whom what */
+};
+int p2l_leg_read(struct p2l_reader *reader, struct p2l_leg *leg);
+int p2l_leg_write(struct p2l_journal *journal, const uint8_t instruction[32], uint32_t index, const struct p2l_leg *leg);
+/* The legs of an instruction, in order: their number, or -1 if there are more than `most` or one cannot be read. */
+int p2l_legs_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_leg *legs, int most);
+
+/* What a participant has said. */
+struct p2l_affirmation {
+    uint8_t account[32];
+    int affirmed, held, cancels;
+};
+/* 1; 0 if there is none; -1 if it cannot be read. */
+int p2l_affirmation_read(const struct p2l_state *state, const uint8_t instruction[32], const uint8_t *account,
+                         struct p2l_affirmation *said);
+int p2l_affirmation_write(struct p2l_journal *journal, const uint8_t instruction[32],
+                          const struct p2l_affirmation *said);
+/* All participants, in the order of their accounts: their number, or -1 as of legs. */
+int p2l_affirmations_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_affirmation *said,
+                        int most);
+
+#endif

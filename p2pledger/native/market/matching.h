@@ -1,0 +1,43 @@
+/* How two instructions about one trade find each other (matching.c), as in settlement/matching.py. */
+
+#ifndef P2L_MATCHING_H
+#define P2L_MATCHING_H
+
+#include "market/instructions.h"
+
+/* Instructions of more legs are left to the rules in Python, and so is whoever meets one. */
+enum { P2L_LEGS_MAX = 16, P2L_STATEMENT_MAX = 2 + 34 + P2L_TERMS_MAX + 2 * (34 + 3 + 9 * P2L_LEGS_MAX) };
+
+/* A row of MATCHING: what one side says of a trade. */
+struct p2l_statement {
+    struct p2l_span sides[2]; /* by and counterparty; these and the next two as they are written */
+    struct p2l_span days;     /* trade day, settlement day, calendar */
+    struct p2l_span moved;    /* securities, quantities, cash: all that they say of legs but the amounts of money */
+    struct p2l_span reference, calendar, quantities;
+    const uint8_t *securities, *cash;
+    uint64_t trade_day, settle_day, tolerance, amounts[P2L_LEGS_MAX], amount_count;
+};
+
+/* One's own, and where its counterpart waits. It is never copied: what points, points into the row. */
+struct p2l_own_statement {
+    struct p2l_statement says;
+    uint8_t row[P2L_STATEMENT_MAX];
+    size_t size;
+    uint8_t exact[32], parties[32]; /* the digests of the counterpart */
+};
+/* `kinds`: those of the assets of the legs. 0 if the terms have another form than rows have. */
+int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruction *row, const struct p2l_leg *legs,
+                       const uint64_t *kinds, int leg_count);
+
+/* The instruction that matches: 1; 0 if none does; -1 if a row cannot be read. */
+int p2l_matching_find(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32]);
+/* The waiting instruction that agrees in most fields, and the ISO name of the first one that differs. As above. */
+int p2l_matching_nearest(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32],
+                         const char **reason);
+/* Puts an instruction where its counterpart will look, or takes it or the counterpart that was found away from there. */
+int p2l_matching_wait(struct p2l_journal *journal, const uint8_t id[32], const struct p2l_own_statement *mine);
+int p2l_matching_strike(struct p2l_journal *journal, const uint8_t id[32], const struct p2l_own_statement *mine);
+int p2l_matching_strike_counterpart(struct p2l_journal *journal, const uint8_t id[32],
+                                    const struct p2l_own_statement *mine);
+
+#endif

@@ -1,0 +1,106 @@
+/* Acceptance of standing offers in the bulk path; see trades.h. */
+
+#include "market/trades.h"
+
+enum { OFFER_MAX = 2 + 34 + 18 + 9 + 18 + 9 + 9 + 9 + 34 + 9 + 9 };
+
+/* As it stands in OFFERS. Amounts are those of one lot. */
+struct standing {
+    struct p2l_span row, head, tail; /* before and behind the number of lots, as they are written */
+    const uint8_t *by, *gives, *takes, *taker; /* taker: NULL for whoever comes first */
+    uint64_t gives_amount, takes_amount, lots, expires_ms;
+};
+
+static int read_standing(const struct p2l_state *state, const uint8_t *id, struct standing *offer)
+{
+    struct p2l_reader reader;
+    uint64_t number;
+    size_t at;
+    if (!p2l_state_get(state, OFFERS, id, &offer->row))
+        return 0;
+    reader = p2l_reader_over(offer->row);
+    if (!p2l_read_versioned(&reader, 11) || !p2l_read_bytes(&reader, 32, &offer->by) ||
+        !p2l_read_bytes(&reader, 16, &offer->gives) || !p2l_read_uint(&reader, &offer->gives_amount) ||
+        !p2l_read_bytes(&reader, 16, &offer->takes) || !p2l_read_uint(&reader, &offer->takes_amount))
+        return 0;
+    offer->head = (struct p2l_span){offer->row.data, reader.position};
+    if (!p2l_read_uint(&reader, &offer->lots))
+        return 0;
+    offer->tail = (struct p2l_span){offer->row.data + reader.position, offer->row.size - reader.position};
+    if (!p2l_read_uint(&reader, &offer->expires_ms))
+        return 0;
+    at = reader.position;
+    if (!p2l_read_binary(&reader, 0, 32, &offer->taker))
+        return 0;
+    if (reader.position == at + 2)
+        offer->taker = NULL;
+    return p2l_read_uint(&reader, &number) && p2l_read_uint(&reader, &number) && reader.position == reader.end;
+}
+
+/* Writes what is left of an offer and of what it sets aside; one without lots is gone, and its expiry with it. What `offer`
+ * points at is gone then. */
+static int write_rest(struct p2l_journal *journal, const uint8_t *id, const struct standing *offer, const uint8_t key[80],
+                      uint64_t lots, uint64_t set_aside)
+{
+    uint8_t row[OFFER_MAX], rest[3 + 9] = {0x93, 1, BUCKET_ESCROWED}, due[41];
+    size_t size = offer->head.size;
+    if (lots == 0) {
+        p2l_store64(due, offer->expires_ms < UINT64_MAX ? offer->expires_ms + 1 : UINT64_MAX);
+        due[8] = DUE_OFFER_EXPIRY;
+        memcpy(due + 9, id, 32);
+        return set_aside == 0 && p2l_journal_delete(journal, ENCUMBRANCES, key) &&
+               p2l_journal_delete(journal, DUE, due) && p2l_journal_delete(journal, OFFERS, id);
+    }
+    if (size + 9 + offer->tail.size > sizeof row)
+        return 0;
+    memcpy(row, offer->head.data, size);
+    size += p2l_write_uint(row + size, lots);
+    memcpy(row + size, offer->tail.data, offer->tail.size);
+    return p2l_journal_put(journal, ENCUMBRANCES, key, rest, 3 + p2l_write_uint(rest + 3, set_aside)) &&
+           p2l_journal_put(journal, OFFERS, id, row, size + offer->tail.size);
+}
+
+/* What an offer sets aside, and the key of that row. */
+static int read_set_aside(const struct p2l_state *state, const uint8_t *id, const struct standing *offer, uint8_t key[80],
+                          uint64_t *amount)
+{
+    struct p2l_span row;
+    struct p2l_reader reader;
+    uint64_t bucket;
+    memcpy(key, offer->gives, 16);
+    memcpy(key + 16, offer->by, 32);
+    memcpy(key + 48, id, 32);
+    if (!p2l_state_get(state, ENCUMBRANCES, key, &row))
+        return 0;
+    reader = p2l_reader_over(row);
+    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &bucket) && bucket == BUCKET_ESCROWED &&
+           p2l_read_uint(&reader, amount);
+}
+
+int p2l_take_read(struct p2l_reader *reader, struct p2l_take *operation)
+{
+    return p2l_read_bytes(reader, 32, &operation->offer) && p2l_read_bytes(reader, 32, &operation->by) &&
+           p2l_read_uint(reader, &operation->lots);
+}
+
+int p2l_take(struct p2l_dealings *dealings, const struct p2l_take *operation)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    const struct p2l_spot free_units = {BUCKET_FREE, NULL}, escrowed = {BUCKET_ESCROWED, operation->offer};
+    struct standing offer;
+    uint64_t price, given, set_aside, price_over = 0, given_over = 0;
+    uint8_t key[80];
+    if (!read_standing(state, operation->offer, &offer) || operation->lots > offer.lots ||
+        dealings->time_ms > offer.expires_ms || (offer.taker != NULL && memcmp(offer.taker, operation->by, 32) != 0) ||
+        p2l_same_party(state, operation->by, offer.by) != 0 ||
+        !read_set_aside(state, operation->offer, &offer, key, &set_aside))
+        return 0;
+    price = p2l_multiply_add(offer.takes_amount, operation->lots, 0, &price_over);
+    given = p2l_multiply_add(offer.gives_amount, operation->lots, 0, &given_over);
+    return price_over == 0 && given_over == 0 && given <= set_aside &&
+           p2l_is_permitted(dealings->conditions, TAKE_OFFER, operation->by, offer.takes, price) &&
+           p2l_books_reserve_notes(dealings->books, 2 * P2L_MOVE_NOTES) &&
+           p2l_move(dealings, offer.takes, operation->by, free_units, offer.by, price, TAKE_OFFER) &&
+           p2l_move(dealings, offer.gives, offer.by, escrowed, operation->by, given, TAKE_OFFER) &&
+           write_rest(&dealings->journal, operation->offer, &offer, key, offer.lots - operation->lots, set_aside - given);
+}

@@ -1,0 +1,108 @@
+/* Pre-trade checks in columns: how much an account can deliver at a venue. The reference is _reference/pretrade.py. */
+
+#include "market/credit.h"
+
+enum { RESTRICTING = ASSET_ORDERED | ASSET_INACTIVE | ASSET_UNAPPROVED | ASSET_QUARANTINED | ASSET_MATURED };
+enum { UNREADABLE = -1 };
+
+/* The first `count` numbers of a row of so many fields: 1; 0 without a row, and they are zero; -1 if it cannot be read. */
+static int read_numbers(const struct p2l_state *state, unsigned table, const uint8_t *key, uint64_t fields,
+                        uint64_t *numbers, size_t count)
+{
+    struct p2l_span value;
+    struct p2l_reader reader;
+    memset(numbers, 0, count * sizeof *numbers);
+    if (!p2l_state_get(state, table, key, &value))
+        return 0;
+    reader = p2l_reader_over(value);
+    if (!p2l_read_versioned(&reader, fields))
+        return -1;
+    for (size_t i = 0; i < count; i++)
+        if (!p2l_read_uint(&reader, &numbers[i]))
+            return -1;
+    return 1;
+}
+
+/* The free units of an account, less the shares of its customers. */
+static int read_own(const struct p2l_state *state, const uint8_t *account, const uint8_t *asset, uint64_t *own)
+{
+    uint8_t holding[48], shares[80] = {0};
+    uint64_t allocated;
+    memcpy(holding, asset, 16);
+    memcpy(holding + 16, account, 32);
+    memcpy(shares, account, 32);
+    memcpy(shares + 32, asset, 16);
+    if (read_numbers(state, HOLDINGS, holding, 3, own, 1) < 0 ||
+        read_numbers(state, BENEFICIARIES, shares, 2, &allocated, 1) < 0)
+        return 0;
+    *own = *own > allocated ? *own - allocated : 0;
+    return 1;
+}
+
+/* What is available, and the verdict on an amount above it. */
+static int find_bound(const struct p2l_state *state, const struct p2l_conditions *conditions, uint64_t time_ms,
+                      const uint8_t *venue, const uint8_t *account, const uint8_t *asset, uint64_t *available)
+{
+    struct p2l_credit position, limit;
+    struct p2l_affirmation said;
+    uint64_t account_flags, flags_and_kind[2], more = 0;
+    const int has_account = read_numbers(state, ACCOUNTS, account, 3, &account_flags, 1);
+    const int has_asset = read_numbers(state, ASSETS, asset, 8, flags_and_kind, 2);
+    const int is_authorised = p2l_affirmation_read(state, venue, account, &said);
+    int is_open, bound = VERDICT_COMMITMENT;
+
+    *available = 0;
+    if (has_account < 0 || has_asset < 0 || is_authorised < 0 ||
+        p2l_credit_read(state, COMMITMENT, account, asset, venue, &position) < 0)
+        return UNREADABLE;
+    is_open = time_ms < position.ends_ms;
+    if (!has_account || !has_asset)
+        return VERDICT_UNKNOWN;
+    if (flags_and_kind[1] == KIND_SECURITY && !p2l_venue_is_on(conditions, venue, asset))
+        return VERDICT_VENUE_OFF;
+    if (!is_authorised && !is_open)
+        return VERDICT_NOT_AUTHORISED;
+    if ((account_flags & (ACCOUNT_ORDERED | ACCOUNT_EXPELLED)) || (flags_and_kind[0] & RESTRICTING))
+        return VERDICT_RESTRICTED;
+
+    if (is_authorised && !(is_open && position.binds)) {
+        if (p2l_credit_read(state, LIMIT_CREDIT, account, asset, venue, &limit) < 0)
+            return UNREADABLE;
+        bound = limit.binds ? VERDICT_CREDIT_LINE : VERDICT_HOLDING;
+        if (limit.binds)
+            more = p2l_credit_available(&limit);
+        else if (!read_own(state, account, asset, &more))
+            return UNREADABLE;
+    }
+    *available = is_open ? p2l_credit_available(&position) : 0;
+    *available = *available > UINT64_MAX - more ? UINT64_MAX : *available + more;
+    if (p2l_credit_read(state, LIMIT_VENUE, account, asset, venue, &limit) < 0)
+        return UNREADABLE;
+    if (!limit.binds || p2l_credit_available(&limit) >= *available)
+        return bound;
+    *available = p2l_credit_available(&limit);
+    return VERDICT_VENUE_LIMIT;
+}
+
+int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint8_t *venue, size_t count,
+                     const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
+                     uint8_t *available)
+{
+    struct p2l_conditions *conditions;
+    size_t i;
+    if (p2l_state_width(state, ACCOUNTS) != 32 || p2l_state_width(state, ASSETS) != 16 ||
+        p2l_state_width(state, HOLDINGS) != 48 || p2l_state_width(state, BENEFICIARIES) != 80 ||
+        p2l_state_width(state, CREDIT) != P2L_CREDIT_KEY || (conditions = p2l_conditions_open(state, time_ms)) == NULL)
+        return 0;
+    for (i = 0; i < count; i++) {
+        uint64_t most;
+        int bound = find_bound(state, conditions, time_ms, venue, accounts + 32 * i, assets + 16 * i, &most);
+        if (bound == UNREADABLE)
+            break;
+        p2l_store64(available + 8 * i, most);
+        /* Big-endian numbers compare as their bytes do. */
+        verdicts[i] = (uint8_t)(most > 0 && memcmp(amounts + 8 * i, available + 8 * i, 8) <= 0 ? VERDICT_OK : bound);
+    }
+    p2l_conditions_close(conditions);
+    return i == count;
+}

@@ -1,0 +1,215 @@
+/* Settlement in bulk, of what is due and of what a participant settles: trades.h.
+ *
+ * An instruction that is matched, affirmed and held back by nobody locks and settles in one step at its time: delivery versus
+ * payment, all legs or none. That is done here where all that is given is there, accounts have no flags, and those of assets say
+ * no more than that rules about holders or permissions stand, which are judged. Everything else is left to the rules in Python:
+ * what is locked already, what fails, what may bring a market claim, and days that were closed at short notice.
+ *
+ * Holdings change in the books, and are written together at the end; instructions and the queue change at once. */
+
+#include "market/credit.h"
+#include "market/trades.h"
+#include "market/matching.h"
+
+#include <stdlib.h>
+
+/* What one account gives of one asset, in all legs. */
+struct gift {
+    const uint8_t *giver, *asset;
+    uint64_t amount;
+};
+
+/* Judging ------------------------------------------------------------------------------------------------------- */
+
+/* That everybody agrees, nobody holds it, and it has not run out. */
+static int is_ready(const struct p2l_dealings *dealings, const struct p2l_instruction *row)
+{
+    return row->processing == ACCEPTED && row->settlement != SETTLED && row->is_principal && row->due_kind != DUE_CYCLE &&
+           row->irrevocable.height == 0 && row->irrevocable.time_ms == 0 && row->matched == MATCHED &&
+           row->affirmed == row->participants && row->holds == 0 && dealings->time_ms <= row->expires_ms &&
+           (row->origin == ORIGIN_PARTY || p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1);
+}
+
+/* The day on which it settles now; 0 if that is refused, or not yet come. */
+static int find_day(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                    const struct p2l_instruction *row, int64_t *day)
+{
+    int64_t today = p2l_calendar_day_of(calendar, dealings->time_ms), own = (int64_t)row->effective_day;
+    *day = p2l_calendar_business_day_from(calendar, own > today ? own : today);
+    return p2l_calendar_settlement_day(calendar, *day, dealings->time_ms, day) &&
+           (int64_t)dealings->time_ms >= p2l_calendar_opening_ms(calendar, *day);
+}
+
+/* Adds up what is given, for each giver and asset in the order of the legs; -1 if that is too much. */
+static int add_up(const struct p2l_leg *legs, int leg_count, struct gift *gifts)
+{
+    int count = 0;
+    for (int i = 0; i < leg_count; i++) {
+        int at = 0;
+        while (at < count && (memcmp(gifts[at].giver, legs[i].giver, 32) != 0 ||
+                              memcmp(gifts[at].asset, legs[i].asset, 16) != 0))
+            at++;
+        if (at == count)
+            gifts[count++] = (struct gift){legs[i].giver, legs[i].asset, 0};
+        if (gifts[at].amount > UINT64_MAX - legs[i].amount)
+            return -1;
+        gifts[at].amount += legs[i].amount;
+    }
+    return count;
+}
+
+/* Whether makers may instruct all that moves of an asset, and who else gives may affirm his part. */
+static int is_permitted(const struct p2l_dealings *dealings, const uint8_t *const makers[2], const struct gift *gifts,
+                        int count)
+{
+    for (int i = 0; i < count; i++) {
+        uint64_t total = 0;
+        for (int k = 0; k < count; k++) {
+            if (memcmp(gifts[k].asset, gifts[i].asset, 16) != 0)
+                continue;
+            if (total > UINT64_MAX - gifts[k].amount)
+                return 0;
+            total += gifts[k].amount;
+        }
+        for (int k = 0; k < 2; k++)
+            if (!p2l_is_permitted(dealings->conditions, INSTRUCT, makers[k], gifts[i].asset, total))
+                return 0;
+        if (memcmp(gifts[i].giver, makers[0], 32) != 0 && memcmp(gifts[i].giver, makers[1], 32) != 0 &&
+            !p2l_is_permitted(dealings->conditions, AFFIRM, gifts[i].giver, gifts[i].asset, gifts[i].amount))
+            return 0;
+    }
+    return 1;
+}
+
+/* Whether a venue that made the instruction is still on for all securities that it moves. */
+static int venue_is_on(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct gift *gifts,
+                       int count)
+{
+    for (int i = 0; i < count && row->origin == ORIGIN_VENUE; i++)
+        if (p2l_asset_find(dealings->assets, dealings->journal.state, gifts[i].asset)->kind == KIND_SECURITY &&
+            !p2l_venue_is_on(dealings->conditions, row->by, gifts[i].asset))
+            return 0;
+    return 1;
+}
+
+/* Whether the income of what is given may belong to the other side than to the one that has it: by the days of the trade. */
+int p2l_may_bring_claim(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
+                        const struct p2l_leg *legs, int count)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    for (int i = 0; i < count; i++) {
+        uint8_t key[81] = {CLAIM_DAYS};
+        uint64_t due_before, made_before, made_from;
+        struct p2l_reader reader;
+        struct p2l_span found;
+        if (!(p2l_asset_find(dealings->assets, state, legs[i].asset)->flags & ASSET_CLAIMS))
+            continue;
+        memcpy(key + 1, legs[i].asset, 16);
+        if (!p2l_state_get(state, CORPORATE_ACTIONS, key, &found))
+            return 1;
+        reader = p2l_reader_over(found);
+        if (!p2l_read_versioned(&reader, 4) || !p2l_read_uint(&reader, &due_before) ||
+            !p2l_read_uint(&reader, &made_before) || !p2l_read_uint(&reader, &made_from) ||
+            row->settle_day < due_before || row->trade_day < made_before || row->trade_day >= made_from)
+            return 1;
+    }
+    return 0;
+}
+
+/* What is given leaves the free units of its givers, and then comes to those of the takers. */
+static int move_all(struct p2l_dealings *dealings, const uint8_t *id, const struct p2l_leg *legs, int leg_count,
+                    const struct gift *gifts, int gift_count, uint8_t operation)
+{
+    const struct p2l_spot reserved = {BUCKET_SETTLING, id};
+    if (!p2l_books_reserve_notes(dealings->books, dealings->books->note_count + (size_t)(gift_count + P2L_MOVE_NOTES * leg_count)))
+        return 0;
+    for (int i = 0; i < gift_count; i++)
+        if (!p2l_reserve(dealings, gifts[i].asset, gifts[i].giver, reserved, gifts[i].amount, operation))
+            return 0;
+    for (int i = 0; i < leg_count; i++)
+        if (!p2l_move(dealings, legs[i].asset, legs[i].giver, reserved, legs[i].taker, legs[i].amount, operation))
+            return 0;
+    return 1;
+}
+
+/* One instruction ----------------------------------------------------------------------------------------------- */
+
+int p2l_may_settle(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                   const struct p2l_instruction *row, const struct p2l_leg *legs, int count)
+{
+    struct p2l_instruction follower;
+    struct gift gifts[P2L_LEGS_MAX];
+    const uint8_t *makers[2];
+    int gift_count = add_up(legs, count, gifts);
+    int64_t day;
+    if (gift_count < 0 || !is_ready(dealings, row) || !find_day(dealings, calendar, row, &day) ||
+        (row->has_pair && !p2l_instruction_read(dealings->journal.state, row->pair, &follower)))
+        return 0;
+    makers[0] = row->by;
+    makers[1] = row->has_pair ? follower.by : row->by;
+    return is_permitted(dealings, makers, gifts, gift_count) && venue_is_on(dealings, row, gifts, gift_count);
+}
+
+void p2l_set_settled(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                     struct p2l_instruction *row, int64_t day)
+{
+    row->settlement = SETTLED;
+    row->irrevocable = row->final = (struct p2l_moment){dealings->height, dealings->time_ms};
+    row->effective_day = (uint64_t)day;
+    row->settle_from_ms = (uint64_t)p2l_calendar_opening_ms(calendar, day);
+    row->rules_version = SETTLEMENT_RULES;
+    row->calendar_version = calendar->version;
+    row->rule_size = 0;
+    p2l_instruction_reason(row, "");
+}
+
+int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t operation, uint64_t *cost)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    const struct p2l_state *state = journal->state;
+    struct p2l_instruction row, follower;
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    struct gift gifts[P2L_LEGS_MAX];
+    const struct p2l_calendar *calendar;
+    const uint8_t *makers[2];
+    int leg_count, gift_count;
+    int64_t day;
+
+    if (!p2l_instruction_read(state, id, &row) || !is_ready(dealings, &row) ||
+        (row.has_pair && !p2l_instruction_read(state, row.pair, &follower)))
+        return 0;
+    calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
+    if (calendar == NULL || !find_day(dealings, calendar, &row, &day))
+        return 0;
+    if (operation == 0 && calendar->netting != NETTING_GROSS)
+        return 0; /* what falls due in a market that nets belongs to a cycle */
+    leg_count = p2l_legs_of(state, id, legs, P2L_LEGS_MAX);
+    gift_count = leg_count > 0 ? add_up(legs, leg_count, gifts) : -1;
+    makers[0] = row.by;
+    makers[1] = row.has_pair ? follower.by : row.by;
+    if (gift_count < 0 || !is_permitted(dealings, makers, gifts, gift_count) ||
+        !venue_is_on(dealings, &row, gifts, gift_count) || p2l_may_bring_claim(dealings, &row, legs, leg_count) ||
+        !p2l_free_credit(dealings, &row, legs, leg_count, operation) ||
+        !move_all(dealings, id, legs, leg_count, gifts, gift_count, operation))
+        return 0;
+
+    p2l_set_settled(dealings, calendar, &row, day);
+    *cost = row.leg_count;
+    return p2l_instruction_due(journal, &row, 0, 0) &&
+           (row.has_pair ? p2l_instruction_write_both(journal, &row, &follower) : p2l_instruction_write(journal, &row));
+}
+
+int p2l_settle(struct p2l_dealings *dealings, const struct p2l_settle *operation)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    struct p2l_instruction row;
+    struct p2l_affirmation said;
+    const uint8_t *principal;
+    uint64_t cost;
+    if (dealings->time_ms > P2L_TIME_MAX || !p2l_is_permitted(dealings->conditions, SETTLE, operation->by, NULL, 0) ||
+        !p2l_instruction_read(state, operation->instruction, &row))
+        return 0;
+    principal = row.is_principal ? row.id : row.pair;
+    return p2l_affirmation_read(state, principal, operation->by, &said) == 1 &&
+           p2l_settle_one(dealings, principal, SETTLE, &cost);
+}

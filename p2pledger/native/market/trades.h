@@ -1,0 +1,79 @@
+/* Settlement instructions and standing offers in the bulk path. instruction_entry.c enters and matches instructions,
+ * settlement.c settles them, offer_taking.c takes offers, and movements.c moves the units.
+ *
+ * All follow ledger/market/features/ and use the same rows. A function that returns 0 leaves the operation to the rules in
+ * Python; the caller then rolls back its writes in the journal and in the books. */
+
+#ifndef P2L_TRADES_H
+#define P2L_TRADES_H
+
+#include "market/assets.h"
+#include "market/calendars.h"
+#include "market/conditions.h"
+#include "market/holders.h"
+#include "market/instructions.h"
+
+struct p2l_dealings {
+    struct p2l_conditions *conditions;
+    struct p2l_books *books; /* these two are the execution's */
+    struct p2l_assets *assets;
+    struct p2l_journal journal;
+    struct p2l_calendars calendars;
+    uint64_t height, time_ms;
+    struct p2l_moved *moved; /* where movements are told */
+};
+
+/* Where units lie: in a bucket, in all but the free one for an object. */
+struct p2l_spot {
+    uint8_t bucket;
+    const uint8_t *reference;
+};
+/* The first sets free units of an account aside; the second brings units of a giver to the free ones of a taker, if nothing
+ * speaks against it. Both tell it, as done by `operation`. Notes were reserved, at most P2L_MOVE_NOTES for each. */
+enum { P2L_MOVE_NOTES = 2 + P2L_HOLDERS_NOTES };
+int p2l_reserve(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, struct p2l_spot target,
+                uint64_t amount, uint8_t operation);
+int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
+             const uint8_t *taker, uint64_t amount, uint8_t operation);
+/* Units that were set aside become free again; one note. */
+int p2l_give_back(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, struct p2l_spot source,
+                  uint64_t amount, uint8_t operation);
+
+static inline void p2l_dealings_free(struct p2l_dealings *dealings)
+{
+    p2l_calendars_free(&dealings->calendars);
+    p2l_journal_free(&dealings->journal);
+}
+
+/* A party instructs a trade, mostly with a counterparty that it waits for or finds; a venue instructs a trade that was made there.
+ * All legs come at once, on a calendar without days that were closed at short notice. */
+int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation);
+int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation);
+
+/* Settles an instruction that is a principal. 1 if it has; else 0, and what was written of it is to be taken back. */
+int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t operation, uint64_t *cost);
+
+/* A participant settles an instruction. */
+int p2l_settle(struct p2l_dealings *dealings, const struct p2l_settle *operation);
+
+/* The steps of a settlement that a netting cycle shares. The first: nothing but missing units could stop it now. */
+int p2l_may_settle(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                   const struct p2l_instruction *row, const struct p2l_leg *legs, int count);
+int p2l_may_bring_claim(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
+                        const struct p2l_leg *legs, int count);
+/* The row is locked and final as of now, on this day. It is not written. */
+void p2l_set_settled(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                     struct p2l_instruction *row, int64_t day);
+/* One piece of the close of a netting cycle (netting.c), if the first item of the queue stands for one. The item stays. */
+int p2l_advance_cycle(struct p2l_dealings *dealings, const uint8_t item[41], uint64_t *cost);
+
+/* The operation that takes lots of an offer. One that was placed in the same execution is not there yet. The
+ * books have no notes yet. */
+struct p2l_take {
+    const uint8_t *offer, *by;
+    uint64_t lots;
+};
+int p2l_take_read(struct p2l_reader *reader, struct p2l_take *operation);
+int p2l_take(struct p2l_dealings *dealings, const struct p2l_take *operation);
+
+#endif
