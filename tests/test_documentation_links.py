@@ -22,11 +22,14 @@ def prose(page: Path) -> str:
     return re.sub(r"^```.*?^```$", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
 
 
+def anchor_of(heading: str) -> str:
+    """The anchor of a heading, as GitHub derives it."""
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
 @cache
 def anchors(page: Path) -> set[str]:
-    """The anchors of a page's headings, as GitHub derives them."""
-    titles = re.findall(r"^#+ (.*)$", prose(page), flags=re.MULTILINE)
-    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
+    return {anchor_of(heading) for heading in re.findall(r"^#+ (.*)$", prose(page), flags=re.MULTILINE)}
 
 
 def links(page: Path) -> list[tuple[Path, str]]:

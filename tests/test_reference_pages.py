@@ -1,7 +1,6 @@
-"""What the documentation takes from the code: docs/reference/commands.md, docs/reference/python.md, and tables in other
-pages.
+"""Documentation generated from the code: the command and Python references, and tables in other pages.
 
-A table stands between `<!-- table NAME -->` and `<!-- end of table -->`; `TABLES` says where it comes from.
+A table stands between `<!-- table NAME -->` and `<!-- end of table -->`; `TABLES` and `DESCRIBED` give its source.
 
 `pytest tests/test_reference_pages.py --rewrite` writes them anew.
 """
@@ -30,16 +29,18 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from p2pledger.server import config, health
 from tests.golden import check_golden
+from tests.protocol_tables import DESCRIBED, GENERATED, UNDESCRIBED
+from tests.test_documentation_links import anchor_of
 
 DOCS = Path(__file__).resolve().parent.parent / "docs"
 
 COMMANDS = """\
 # Commands
 
-*Written from the help of the commands by `pytest tests/test_reference_pages.py --rewrite`. Do not edit it.*
+*Generated from the commands' help by `pytest tests/test_reference_pages.py --rewrite`. Do not edit it.*
 
-Data go to stdout and messages to stderr. `--json` prints one object, whose `schema` names its form. `NO_COLOR` is
-respected, and so are pipes. `--help` shows the same as this page.
+Data go to stdout and messages to stderr. `--json` prints one object, whose `schema` field names its format.
+`NO_COLOR` and pipes are respected. `--help` shows the same text as this page.
 
 | exit code | meaning |
 |---|---|
@@ -48,10 +49,10 @@ respected, and so are pipes. `--help` shows the same as this page.
 PYTHON = """\
 # Python
 
-*Written from docstrings by `pytest tests/test_reference_pages.py --rewrite`. Do not edit it.*
+*Generated from docstrings by `pytest tests/test_reference_pages.py --rewrite`. Do not edit it.*
 
-A program speaks to a market in names, texts and decimal numbers. This one starts a market, settles a trade and prints
-both sides:
+The library takes names, strings and decimal numbers. This program starts a local market, settles a trade and prints
+the holdings of both sides:
 
 <!-- runnable -->
 ```python
@@ -65,18 +66,18 @@ with sync.Cluster(seed=7) as cluster:
         print(broker, ledger.holdings(broker))
 ```
 
-Take the door that fits your program:
+Choose the entry point for your program:
 
-| program | a market of its own | one that runs |
+| program | start a local market | connect to a running one |
 |---|---|---|
 | script, notebook or threads | `p2pledger.sync.Cluster` | `p2pledger.sync.connect` |
 | asyncio | `p2pledger.aio.Cluster` | `p2pledger.aio.connect` |
 | Trio | `p2pledger.Cluster` | `p2pledger.connect` |
 
-The nodes of a market of your own are processes on free ports; `processes=False` runs them in your program. They end
-with the block, and also if your program is killed.
+The nodes of a local market are processes on free ports; `processes=False` runs them inside your program. They stop
+when the `with` block ends or your program is killed.
 
-## A market that runs
+## Connect to a running market
 
 <!-- runnable -->
 ```console
@@ -105,17 +106,17 @@ asyncio.run(main())
 $ p2pledger cluster down
 ```
 
-- `once` names a transaction. Handing it in again under the same name never does it twice.
+- `once` is an idempotency key: a transaction that is submitted again under the same key executes only once.
 - `check` raises `Refused` if the ledger has refused the transaction.
-- `do` takes every operation of [operations.md](operations.md) by its name and fields.
-- An amount is a text, an int or a Decimal in units of its asset, never a float.
+- `do` takes every operation of [Operations](operations.md) by its name and fields.
+- An amount is a string, an int or a Decimal in units of its asset, never a float.
 
-In a notebook write `ledger = sync.connect("p2pledger-cluster")`, or `cluster = sync.Cluster(seed=7).start()`. Answers
-show as tables. Both end with `close()`, or with the notebook.
+In a notebook write `ledger = sync.connect("p2pledger-cluster")`, or `cluster = sync.Cluster(seed=7).start()`. Responses
+display as tables. Both end with `close()`, or with the notebook.
 
-## What happens to an account
+## Account events
 
-A cluster with an index (`p2pledger cluster up --index`, or `Cluster(index=True)`) tells all that changes an account,
+A cluster with an index (`p2pledger cluster up --index`, or `Cluster(index=True)`) reports every change to an account,
 from the first block on:
 
 <!-- runnable -->
@@ -129,13 +130,13 @@ with sync.Cluster(seed=7, index=True) as cluster:
         print(event.time, event.cursor, event)
 ```
 
-Each event comes once, in order. Without `until` the row has no end and waits for what is to come. Keep the `cursor` of
-the last event that you have dealt with, and go on behind it with `after=cursor`, whatever was restarted meanwhile. On
-the command line that is `p2pledger follow broker-2`.
+Each event arrives once, in order. Without `until` the iterator never ends and waits for new events. Store the `cursor`
+of the last event that you processed, and resume with `after=cursor`, also after a restart. The command-line
+equivalent is `p2pledger follow broker-2`.
 
-## Signatures of others
+## Multi-party signing
 
-Where keys of others are needed, make a draft. It goes to them as a file:
+If other parties must sign, create a draft and send it to them as a file:
 
 <!-- runnable -->
 ```python
@@ -149,13 +150,13 @@ with sync.Cluster(seed=7) as cluster:
     ledger.submit(Draft.load("gift.draft")).check()
 ```
 
-`text` says in words what the signed bytes say. `merge` puts signatures together that were made apart. `p2pledger draft`
+`text` describes the signed bytes in words. `merge` combines signatures that were made separately. `p2pledger draft`
 does the same, and most commands take `--draft FILE`.
 
 ## Tests
 
 Where p2pledger is installed, pytest has the fixture `p2pledger_cluster`. One market serves the whole session, and each
-test finds it as it was opened:
+test starts from its initial state:
 
 <!-- not run: pytest runs it, in tests/test_pytest_plugin.py -->
 ```python
@@ -175,9 +176,9 @@ def test_a_trade_settles_without_one_node(p2pledger_cluster: Cluster) -> None:
 Tests that are async connect to `p2pledger_cluster.directory`. For another market, let the fixture `p2pledger_options`
 (scope `session`) return other arguments of `Cluster`.
 
-## Bytes
+## Low-level client
 
-Below the names there is a client that takes operations and keys:
+The low-level client takes operations, keys and binary identifiers:
 
 <!-- runnable -->
 ```python
@@ -198,11 +199,14 @@ async def main() -> None:
 trio.run(main)
 ```
 
-## Names
+## Public API
+
+Every name that a release has exported, from any module, stays importable under the same path. A module that is added
+later is internal unless this page documents it: it has no `__all__`, and any release may change or remove it.
 
 `from p2pledger import NAME` gives each of these names:
 
-| name | what it is |
+| name | description |
 |---|---|
 """
 
@@ -391,7 +395,7 @@ def codes_table() -> Iterator[str]:
 
 
 def readers_table() -> list[str]:
-    """Of whom queries, views and tables tell."""
+    """Who may read each query, view and table in a closed network."""
 
     def listed(told: Mapping[Any, Any], tells: readers.Tells) -> str:
         names = [item.name if isinstance(item, Table) else item for item, what in told.items() if what is tells]
@@ -400,13 +404,23 @@ def readers_table() -> list[str]:
     keyed = ", ".join(
         f"`{Table(table).name}`" for table, what in readers.TABLES.items() if isinstance(what, readers.Keyed)
     )
-    lines = ["| what is told | queries | views | tables |", "|---|---|---|---|"]
+    lines = ["| disclosed | queries | views | tables |", "|---|---|---|---|"]
     for tells in readers.Tells:
         tables = keyed if tells is readers.Tells.OWN else listed(readers.TABLES, tells)
         lines.append(
             f"| {tells.value} | {listed(readers.QUERIES, tells)} | {listed(readers.VIEWS, tells)} | {tables} |"
         )
     return lines
+
+
+def decisions_table() -> Iterator[str]:
+    """The index of the decisions, from the headings of their page."""
+    yield "| area | decisions |"
+    yield "|---|---|"
+    for area in (DOCS / "internals/decisions.md").read_text(encoding="utf-8").split("\n## ")[1:]:
+        titles = re.findall(r"^### (.*)$", area, flags=re.MULTILINE)
+        assert titles, "a decision has a heading of the third level, below that of its area"
+        yield f"| {area.splitlines()[0]} | {', '.join(f'[{title}](#{anchor_of(title)})' for title in titles)} |"
 
 
 TABLES = {
@@ -418,6 +432,8 @@ TABLES = {
     "parameters": lambda: fields_table(Parameters),
     "status-codes": codes_table,
     "readers": readers_table,
+    "decisions": decisions_table,
+    **GENERATED,
 }
 PAGES_WITH_TABLES = sorted(
     page.relative_to(DOCS).as_posix() for page in DOCS.rglob("*.md") if "\n<!-- table " in page.read_text("utf-8")
@@ -428,9 +444,17 @@ PAGES_WITH_TABLES = sorted(
 def test_tables_in_pages_are_what_the_code_says(page: str, rewrite: bool) -> None:
     held = (DOCS / page).read_text(encoding="utf-8")
 
-    def anew(found: re.Match[str]) -> str:
-        return "\n".join([found[1], *TABLES[found[2]](), found[3]])
+    def regenerated(found: re.Match[str]) -> str:
+        start, name, rows, end = found.groups()
+        return "\n".join([start, *(DESCRIBED[name](rows) if name in DESCRIBED else TABLES[name]()), end])
 
-    text, count = re.subn(r"(<!-- table (\S+) -->)\n.*?(<!-- end of table -->)", anew, held, flags=re.DOTALL)
-    assert count == held.count("<!-- table ") > 0
+    pattern = r"(<!-- table (\S+) -->)\n(.*?)(<!-- end of table -->)"
+    text, count = re.subn(pattern, regenerated, held, flags=re.DOTALL)
+    assert count == held.count("<!-- table ")
     check_golden(DOCS / page, text, rewrite=rewrite)
+    assert [line for line in text.splitlines() if UNDESCRIBED in line] == [], f"describe the new rows in {page}"
+
+
+def test_every_generated_table_is_in_a_page() -> None:
+    pages = "".join((DOCS / page).read_text(encoding="utf-8") for page in PAGES_WITH_TABLES)
+    assert set(re.findall(r"<!-- table (\S+) -->", pages)) == {*TABLES, *DESCRIBED}

@@ -1,12 +1,7 @@
 """One table of reasons: Python, the reference core and the documentation say the same."""
 
-import re
-from pathlib import Path
-
 from p2pledger import _reference
 from p2pledger.primitives.reasons import REASONS, WHOLE_TRANSACTION, Reason, rule_named, sentence_of
-
-PROTOCOL = Path(__file__).resolve().parents[2] / "docs/reference/protocol/transactions.md"
 
 
 def test_the_table_and_the_enumeration_agree() -> None:
@@ -20,12 +15,6 @@ def test_every_reason_is_one_whole_sentence() -> None:
         assert sentence[0].isupper()
         assert sentence.endswith(".")
     assert sentence_of(199) == "Unknown reason code 199."
-
-
-def test_the_protocol_lists_exactly_the_reasons_of_receipts() -> None:
-    section = PROTOCOL.read_text(encoding="utf-8").split("## Reason codes")[1]
-    listed = {int(code): name for code, name in re.findall(r"\| (\d+) \| (\w+)", section)}
-    assert listed == {int(reason): reason.title for reason in Reason if reason.is_of_receipts}
 
 
 def test_the_core_uses_the_same_codes() -> None:
