@@ -61,3 +61,10 @@ def test_cited_pages_exist() -> None:
         if not exists(REPOSITORY / cited[1], cited[2])
     ]
     assert missing == []
+
+
+@pytest.mark.parametrize("page", sorted(set(DOCS.rglob("*.md")) - {DOCS / "README.md"}), ids=name_of)
+def test_an_index_lists_the_page(page: Path) -> None:
+    """The index of a page is the nearest other README.md, in its folder or above."""
+    index = next(readme for folder in page.parents if (readme := folder / "README.md") != page and readme.exists())
+    assert page in {file for file, _ in links(index)}, f"add the page to {name_of(index)}"
