@@ -24,8 +24,8 @@ sys.path.insert(0, str(Path(__file__).parent.parent))
 from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.capacity import DueBudget
+from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.holders import MOST_COUNTED
-from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Holding, Table, holding_key
 from p2pledger.ledger.transition import execute_block, execute_block_in_python

@@ -23,6 +23,12 @@ from typing import Final
 __all__ = ["MODULES", "NAMES", "install", "moved_names"]
 
 _BY_PACKAGE: Final = {
+    "p2pledger.ledger": {
+        "elastic": "ledger.market.features.validators.elastic",
+        "native_rules": "ledger.market.features.validators.staking",
+        "operations": "ledger.market.catalogue",
+        "seat_rules": "ledger.market.features.validators.seats",
+    },
     "p2pledger.ledger.market": {
         "buckets": "ledger.market.holdings.buckets",
         "calendars": "ledger.market.conditions.calendars",
@@ -241,6 +247,7 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
         },
         "p2pledger.ledger.market.conditions.money": {
             "BankLine": "p2pledger.ledger.market.features.payments.views:BankLine",
+            "RULES": "p2pledger.ledger.market.features.payments.money:RULES",
             "SupplyOfMoney": "p2pledger.ledger.market.features.payments.views:SupplyOfMoney",
             "supply_of_money": "p2pledger.ledger.market.features.payments.views:supply_of_money",
         },
@@ -254,6 +261,29 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
             "expire_instruction": "p2pledger.ledger.market.features.settlement.agreement:expire_instruction",
             "same_party": "p2pledger.ledger.market.conditions.parties:same_party",
         },
+        "p2pledger.ledger.market.conditions.claims": {"RULES": "p2pledger.ledger.market.features.parties.claims:RULES"},
+        "p2pledger.ledger.market.conditions.holders": {
+            "RULES": "p2pledger.ledger.market.features.instruments.holder_rules:RULES"
+        },
+        "p2pledger.ledger.market.conditions.omnibus": {
+            "RULES": "p2pledger.ledger.market.features.parties.omnibus:RULES"
+        },
+        "p2pledger.ledger.market.conditions.permissions": {
+            "RULES": "p2pledger.ledger.market.features.parties.permissions:RULES"
+        },
+        "p2pledger.ledger.market.features.netting.views": {
+            "is_funded_net": "p2pledger.ledger.market.features.settlement.shortfalls:is_funded_net"
+        },
+        "p2pledger.ledger.market.features.orders.invariants": {
+            "check_escrows": "p2pledger.ledger.market.features.escrow.invariants:check_escrows"
+        },
+        "p2pledger.ledger.market.overview.shortages": {
+            "given_by": "p2pledger.ledger.market.features.settlement.shortfalls:given_by",
+            "needed_free": "p2pledger.ledger.market.features.settlement.shortfalls:needed_free",
+            "short_of_legs": "p2pledger.ledger.market.features.settlement.shortfalls:short_of_legs",
+            "lacks_text": "p2pledger.ledger.market.reading.shortfalls:lacks_text",
+        },
+        "p2pledger.ledger.market.reading.readers": {"VIEWS": "p2pledger.ledger.market.overview.views:AUDIENCES"},
         "p2pledger.ledger.market.holdings.movement": {"move": "p2pledger.ledger.market.move:move"},
         "p2pledger.ledger.rule": {"Place": "p2pledger.ledger.rule:BlockContext"},
         "p2pledger.server.__main__": {"main": "p2pledger.server.process:main"},

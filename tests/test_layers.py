@@ -92,8 +92,22 @@ MAP["sync"] = frozenset({"primitives", "api", "cluster"})
 MAP["aio"] = MAP["sync"] | {"sync"}
 MAP["pytest_plugin"] = frozenset({"cluster", "sync"})
 
-MARKET = ("holdings", "conditions", "move", "reading", "feature", "features", "catalogue", "agenda", "overview")
+MARKET = (
+    "holdings",
+    "conditions",
+    "move",
+    "reading",
+    "feature",
+    "lookup",
+    "features",
+    "catalogue",
+    "agenda",
+    "overview",
+)
 """The floors inside ledger/market/, the lowest first: each imports only from itself and from those before it."""
+
+UPWARD = ("p2pledger.ledger.market.lookup", "p2pledger.ledger.market.catalogue")
+"""The one import that points up, made at run time. market/lookup.py gives the reason."""
 
 PURE_FLOORS = frozenset({"primitives", "contracts", "ledger", "consensus", "node", "network"})
 SHELL = frozenset({"network/transport", "network/certificates.py"})
@@ -193,6 +207,8 @@ def market_faults(path: Path, package: Path = PACKAGE) -> list[str]:
     faults = []
     for found in imports(parsed(path), package):
         parts = found.module.split(".")
+        if (f"p2pledger.ledger.market.{floor}", found.module) == UPWARD:
+            continue
         if parts[1:3] == ["ledger", "market"] and "".join(parts[3:4]) not in allowed:
             faults.append(
                 f"{place}:{found.line}: {floor} imports {found.module}, but only {', '.join(allowed)} are below"
@@ -206,7 +222,8 @@ def circle(package: Path = PACKAGE) -> list[str]:
     for path in modules(package):
         name = ".".join(path.relative_to(package.parent).with_suffix("").parts).removesuffix(".__init__")
         found = imports(parsed(path), package)
-        needs.setdefault(name, set()).update(each.module for each in found if each.module != name)
+        wanted = {each.module for each in found if each.module != name and (name, each.module) != UPWARD}
+        needs.setdefault(name, set()).update(wanted)
     try:
         TopologicalSorter(needs).prepare()
     except CycleError as error:
@@ -377,9 +394,9 @@ def test_the_shell_files_may_wait(house: Path) -> None:
         ("conditions/a.py", "from p2pledger.ledger.market.move import move", "conditions imports p2pledger."),
         ("conditions/a.py", "from p2pledger.ledger.market import move", "imports p2pledger.ledger.market.move"),
         ("holdings/a.py", "def f():\n    import p2pledger.ledger.market.conditions.b", "a.py:2: holdings imports"),
-        ("move.py", "if TYPE_CHECKING:\n    from p2pledger.ledger.market.dealings import b", "move.py:2: move imports"),
-        ("dealings/a.py", "from p2pledger.ledger.market.reading.b import f", "dealings imports p2pledger."),
-        ("dealings/a.py", "import p2pledger.ledger.market", "dealings imports p2pledger.ledger.market,"),
+        ("move.py", "if TYPE_CHECKING:\n    from p2pledger.ledger.market.features import b", "move.py:2: move imports"),
+        ("features/a.py", "from p2pledger.ledger.market.overview.b import f", "features imports p2pledger."),
+        ("features/a.py", "import p2pledger.ledger.market", "features imports p2pledger.ledger.market,"),
         ("stalls/a.py", "", "'stalls' is not one of the market's"),
     ],
 )
@@ -394,9 +411,9 @@ def test_an_import_upwards_inside_the_market_is_named(house: Path, file: str, so
 
 
 def test_inside_the_market_one_may_look_down_and_beside(house: Path) -> None:
-    path = house / "ledger" / "market" / "dealings" / "a.py"
+    path = house / "ledger" / "market" / "features" / "a.py"
     path.parent.mkdir(parents=True)
-    path.write_text("from p2pledger.ledger.market.dealings.b import f\nfrom p2pledger.ledger.market.move import move")
+    path.write_text("from p2pledger.ledger.market.features.b import f\nfrom p2pledger.ledger.market.move import move")
     assert market_faults(path, house) == []
 
 

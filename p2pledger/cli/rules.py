@@ -90,7 +90,7 @@ def propose(
 
     from p2pledger.cluster.remote import Remote
     from p2pledger.cluster.rules import rules_standing
-    from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
+    from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
     from p2pledger.primitives.chain.activation import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.server.rules_file import RulesProposal

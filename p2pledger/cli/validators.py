@@ -104,7 +104,7 @@ def propose(
 
     from p2pledger.cluster.proposal import Proposal, changed
     from p2pledger.cluster.remote import Remote
-    from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
+    from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
     from p2pledger.primitives.errors import InvalidInput
 
     remote = Remote(directory)

@@ -21,8 +21,8 @@ from typing import ClassVar
 
 from p2pledger.ledger.books import Books, Readable, validators_in_force
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD, approving_weight
 from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.ledger.seat_rules import EPOCHS_AHEAD, approving_weight
 from p2pledger.ledger.tables import Table, TableRow
 from p2pledger.primitives.chain.activation import (
     NEWEST_RULES,

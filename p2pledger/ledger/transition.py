@@ -40,12 +40,12 @@ from p2pledger.ledger import elections
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.capacity import DueBudget
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.elastic import count_block
 from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
+from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.membership import require_may_sign
 from p2pledger.ledger.market.features.drafts.rules import signed_before
+from p2pledger.ledger.market.features.validators.elastic import count_block
 from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.parameters_in_force import capacity_terms, spec_in_force
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import BlockContext, Refused, require_account

@@ -1,4 +1,4 @@
-"""A validator measures how long blocks take, and attests it to the ledger (``ledger/elastic.py``).
+"""A validator measures how long blocks take, and attests it to the ledger (``features/validators/elastic.py``).
 
 A block's latency runs on this node's own clock, from when it first saw the block until it has executed it, and under
 simplex until it is final, too. The wait of transactions for a block is left out: it grows when capacity is too small,
@@ -15,7 +15,7 @@ from statistics import median_high
 from typing import Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.elastic import PERIOD_MS, Attested, period_of
+from p2pledger.ledger.market.features.validators.elastic import PERIOD_MS, Attested, period_of
 from p2pledger.ledger.transition import Outcome
 from p2pledger.node.chain import Entry
 from p2pledger.node.mempool import Candidate

@@ -22,8 +22,8 @@ from typing import Final
 from p2pledger import core
 from p2pledger.ledger.books import validators_in_force
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.ledger.rules_in_force import is_approved, may_follow, next_activation, require_known, rules_after
-from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
 from p2pledger.node.chain import Entry
 from p2pledger.node.effects import Halt
 from p2pledger.node.outbox import Outbox

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Annotated, Final
 
 from p2pledger.contracts.decimals import number_of
 from p2pledger.contracts.moments import moment_text
-from p2pledger.contracts.observed import Observed, Unplanned
-from p2pledger.contracts.running import Event, State
+from p2pledger.contracts.observed import Observed
+from p2pledger.contracts.running import Event
 from p2pledger.contracts.sheets import amount_text, sheet_of
 from p2pledger.contracts.terms import Terms
-from p2pledger.contracts.types import contract_of
 from p2pledger.contracts.words import CHOICES, EVENTS, Said
-from p2pledger.ledger.market.conditions.calendars import CalendarRow
+from p2pledger.ledger.market.features.contracts import reports
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import ContractLine, Contracts
@@ -106,9 +104,7 @@ def _assumed(text: str) -> Observed:
 
 def projected(look: Look, line: ContractLine, terms: Terms, assumed: Observed) -> list[Event]:
     """What is still to come of a contract, from the side of ``by``."""
-    calendars = {row.name: row.is_business_day for _, row in look.read.books.rows(CalendarRow)}
-    told = replace(assumed, events=(Unplanned(line.exercised, "XD"),) if line.exercised else ())
-    return contract_of(terms, told, is_open=calendars.get(terms.calendar)).project(State.decode(line.state))
+    return reports.projected(look.read.books, terms, line.state, line.exercised, assumed)
 
 
 def _flow(event: Event) -> FlowLine:

@@ -3,23 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from itertools import groupby
 from typing import Annotated, Final
 
-from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.moments import DAY
-from p2pledger.contracts.observed import Observed
-from p2pledger.contracts.terms import Terms
+from p2pledger.ledger.market.catalogue import FEATURES
+from p2pledger.ledger.market.feature import CashFlow, NotApplicable, UnknownFlows
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.responses.views import ContractLine
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import within
-from p2pledger.web.contracts import projected
-from p2pledger.web.instructions import open_of
 from p2pledger.web.look import Look
 from p2pledger.web.resources import Resource, read
 
@@ -57,39 +51,26 @@ class Ladders:
     left_out: tuple[bytes, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class _Flow:
-    asset: bytes
-    day: int
-    amount: int
-    source: str
-    is_agreed: bool = True
-
-
 def ladder(look: Look, who: Account, days: Annotated[int, within(1, 36_500)] = 90) -> Ladders:
     """The cash ladder of a party for so many days: from its open instructions, the income that it is due, and its
     contracts."""
     accounts = set(look.read.accounts_for("the cash ladder of", who))
     calendar = calendar_of(look.read.version)
-    flows = list(_of_instructions(look, accounts))
-    for due in look.view("income", who).lines:
-        flows.append(_Flow(due.money, calendar.day_of(due.pay_ms), due.amount, "income"))
-    left_out = []
-    for contract in look.view("contracts", who).lines:
-        for owed in contract.owed:
-            sign = _sign(accounts, contract.other if owed.account == contract.by else contract.by, owed.account)
-            flows.append(_Flow(owed.asset, 0, sign * owed.amount, "contract"))
-        try:
-            flows += _of_contract(look, contract, accounts)
-        except InvalidInput:
-            left_out.append(contract.contract)
+    flows: list[CashFlow] = []
+    left_out: list[bytes] = []
+    for feature in FEATURES:
+        for each in () if isinstance(feature.cash_ladder, NotApplicable) else feature.cash_ladder(look.read, accounts):
+            if isinstance(each, UnknownFlows):
+                left_out.append(each.reference)
+            else:
+                flows.append(each)
     opening = Counter[bytes]()
     for held in look.view("positions", who).lines:
         opening[held.asset] += sum(
             one.amount for one in held.buckets if one.bucket == "free" or one.what == "instruction"
         )
     today = calendar.day_of(look.time_ms)
-    by_asset: defaultdict[bytes, list[_Flow]] = defaultdict(list)
+    by_asset: defaultdict[bytes, list[CashFlow]] = defaultdict(list)
     for flow in sorted(flows, key=lambda flow: flow.day):
         if flow.amount and flow.day <= today + days:
             by_asset[flow.asset].append(flow)
@@ -101,29 +82,7 @@ def ladder(look: Look, who: Account, days: Annotated[int, within(1, 36_500)] = 9
     return Ladders(tuple(lines), tuple(left_out))
 
 
-def _sign(accounts: Collection[bytes], taker: bytes, giver: bytes) -> int:
-    return (taker in accounts) - (giver in accounts)
-
-
-def _of_instructions(look: Look, accounts: Collection[bytes]) -> Iterator[_Flow]:
-    for _, found in open_of(look, accounts):
-        line = found.told.line
-        for leg in found.told.legs:
-            amount = _sign(accounts, leg.taker, leg.giver) * leg.amount
-            yield _Flow(leg.asset, line.settle_day, amount, "instruction", line.matching == "matched")
-
-
-def _of_contract(look: Look, line: ContractLine, accounts: Collection[bytes]) -> list[_Flow]:
-    flows, sign = [], _sign(accounts, line.by, line.other)
-    for event in projected(look, line, Terms.decode(line.terms), Observed()):
-        if event.payoff:
-            asset = asset_id(event.currency)
-            amount = (event.payoff * 10 ** look.decimals(asset) + ONE // 2) // ONE
-            flows.append(_Flow(asset, event.time // DAY, sign * amount, "contract"))
-    return flows
-
-
-def _rungs(balance: int, flows: list[_Flow], today: int) -> Iterator[Rung]:
+def _rungs(balance: int, flows: list[CashFlow], today: int) -> Iterator[Rung]:
     for day, group in groupby(flows, lambda flow: max(flow.day, today)):
         those = list(group)
         incoming = sum(flow.amount for flow in those if flow.is_agreed and flow.amount > 0)

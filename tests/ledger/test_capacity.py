@@ -10,7 +10,15 @@ import pytest
 from p2pledger import _reference, core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.capacity import block_limits
-from p2pledger.ledger.elastic import PERIOD_MS, DecisionRow, Finding, Period, decide, period_of, weighted_median
+from p2pledger.ledger.market.features.validators.elastic import (
+    PERIOD_MS,
+    DecisionRow,
+    Finding,
+    Period,
+    decide,
+    period_of,
+    weighted_median,
+)
 from p2pledger.ledger.parameters_in_force import CapacityTerms, change_parameters, parameters_in_force, settings
 from p2pledger.ledger.queries import parameters_of
 from p2pledger.ledger.rule import Refused

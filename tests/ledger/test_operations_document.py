@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.move import GUARDS, SUPPLY_GUARDS
-from p2pledger.ledger.operations import RULES
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.notation.operations import expected

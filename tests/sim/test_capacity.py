@@ -14,7 +14,7 @@ from itertools import pairwise
 import pytest
 
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.elastic import PERIOD_MS
+from p2pledger.ledger.market.features.validators.elastic import PERIOD_MS
 from p2pledger.ledger.market.overview.views import view
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.network.effects import Compute, Effect, Event

@@ -1,11 +1,13 @@
-"""The securities market: parties, instruments, instructions, money, orders of authority. One noun a file.
+"""The securities market. Each part imports only from those above it in this list.
 
-Each folder imports only from those above it, so any file can be read with nothing in mind but what it names:
-
-    holdings/      what units are and where they lie: each is in exactly one *bucket*
-    conditions/    who may, and what stands; nothing here moves a unit
-    move.py        the one door through which units move, and the *guards* that may stop them
-    dealings/      what moves units: trades, offers, escrow, payments, takings; and *due work*, which the ledger does by
-                   itself when a time has come
-    reading/       the market as one reads it: views, and checks that count the books again
+holdings/      buckets, movements as values, flags, and the queue of scheduled tasks
+conditions/    the rows that guards and several features read; nothing here moves a unit
+move.py        the only function that moves units, and the order of its guards
+reading/       the context of a view, and the reader's entitlements
+feature.py     the declaration of a feature
+lookup.py      run-time access to the catalogue
+features/      one folder for each feature
+catalogue.py   the list of all features
+agenda.py      runs the scheduled tasks of a block
+overview/      views that span all features
 """

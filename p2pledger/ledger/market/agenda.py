@@ -15,83 +15,24 @@ and with them everything that it did; the queue goes on, and the node says so in
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
-from types import MappingProxyType
-from typing import Final, Protocol
+from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.catalogue import HANDLERS
 from p2pledger.ledger.market.conditions.corporate_actions import end_record_days
-from p2pledger.ledger.market.features.contracts.execution import execute_contract
-from p2pledger.ledger.market.features.contracts.margin import call_margin
-from p2pledger.ledger.market.features.corporate_actions.bonds import service_bond
-from p2pledger.ledger.market.features.corporate_actions.servicing import pay_holders, record_holders
-from p2pledger.ledger.market.features.drafts.rules import expire_draft
-from p2pledger.ledger.market.features.escrow.rules import expire_escrow
-from p2pledger.ledger.market.features.governance.progress import advance_proposals, wake
+from p2pledger.ledger.market.feature import Handler
+from p2pledger.ledger.market.features.governance.progress import advance_proposals
 from p2pledger.ledger.market.features.netting.closing import (
-    close_cycle,
-    close_out_member,
     pay_out_before_record_days,
-    settle_or_net,
 )
-from p2pledger.ledger.market.features.offers.rules import expire_offer
-from p2pledger.ledger.market.features.orders.rules import expire_order
-from p2pledger.ledger.market.features.payments.rules import retry_payment
-from p2pledger.ledger.market.features.recovery.rules import change_guardians, complete_recovery
-from p2pledger.ledger.market.features.repo.income import collect_debt
-from p2pledger.ledger.market.features.repo.legs import settle_repo
-from p2pledger.ledger.market.features.repo.margin import value_agreement
-from p2pledger.ledger.market.features.settlement.agreement import expire_instruction
-from p2pledger.ledger.market.features.settlement.credit.commitments import return_due
-from p2pledger.ledger.market.features.settlement.fails.collection import collect_penalties
-from p2pledger.ledger.market.features.settlement.fails.penalties import assess_penalties
-from p2pledger.ledger.market.features.settlement.market_claims import pay_claims
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind
+from p2pledger.ledger.market.holdings.due import DueItem
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Table
 
 __all__ = ["HANDLERS", "NOTHING_DUE", "DueDone", "Handler", "run_due"]
-
-
-class Handler(Protocol):
-    """Does one item, and says what it cost: settled legs, at least 1."""
-
-    def __call__(self, books: Books, place: BlockContext, reference: bytes, /) -> int: ...
-
-
-HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
-    {
-        DueKind.SETTLE: settle_or_net,
-        DueKind.RECYCLE: settle_or_net,
-        DueKind.CYCLE: close_cycle,
-        DueKind.DEFAULT: close_out_member,
-        DueKind.ASSESS_PENALTIES: assess_penalties,
-        DueKind.COLLECT_PENALTIES: collect_penalties,
-        DueKind.OFFER_EXPIRY: expire_offer,
-        DueKind.ESCROW_EXPIRY: expire_escrow,
-        DueKind.DRAFT_EXPIRY: expire_draft,
-        DueKind.RECOVERY: complete_recovery,
-        DueKind.GUARDIANS: change_guardians,
-        DueKind.ORDER_EXPIRY: expire_order,
-        DueKind.PAYMENT_RETRY: retry_payment,
-        DueKind.INSTRUCTION_EXPIRY: expire_instruction,
-        DueKind.RECORD_HOLDERS: record_holders,
-        DueKind.PAY_HOLDERS: pay_holders,
-        DueKind.CONTRACT: execute_contract,
-        DueKind.PAY_CLAIMS: pay_claims,
-        DueKind.PROPOSAL: wake,
-        DueKind.BOND: service_bond,
-        DueKind.MARGIN: call_margin,
-        DueKind.REPO: settle_repo,
-        DueKind.REPO_MARGIN: value_agreement,
-        DueKind.REPO_DEBT: collect_debt,
-        DueKind.RETURN_COMMITTED: return_due,
-    }
-)
-"""Who does what. Each domain adds its own."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,90 +1,81 @@
-"""Encumbrancers: whatever can hold units of an account back, and what an order of authority does to it.
-
-A controller, an instruction, an offer, an escrow, a payment, a corporate action, a contract: each keeps units in a
-bucket, under a reference. The table below says of each what it is called, and how it meets an order that takes such
-units. Whatever else comes to encumber units gets a line here, and nothing that reads or takes them has to be told.
-"""
+"""The list of all features, and the tables that are built from their declarations."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
-from typing import Final, Protocol
+from collections.abc import Mapping
+from types import MappingProxyType
+from typing import Any, Final
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
-from p2pledger.ledger.market.conditions.markets import market_key_of
-from p2pledger.ledger.market.features.contracts.execution import ContractRow
-from p2pledger.ledger.market.features.escrow.rules import pass_on
-from p2pledger.ledger.market.features.offers.rules import withdraw_for_order
-from p2pledger.ledger.market.features.payments.rules import cancel_for_order
-from p2pledger.ledger.market.features.repo.rows import AgreementRow, RepoRow
-from p2pledger.ledger.market.features.settlement.credit.commitments import Position, end_for_order
-from p2pledger.ledger.market.features.settlement.rows import takers_of
-from p2pledger.ledger.market.holdings.buckets import Spot
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import Table
-from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.ledger.books import Readable
+from p2pledger.ledger.market.feature import Encumbrancer, Feature, Handler, NotApplicable
+from p2pledger.ledger.market.features.accounts.feature import ACCOUNTS
+from p2pledger.ledger.market.features.calendars.feature import CALENDARS
+from p2pledger.ledger.market.features.contracts.feature import CONTRACTS
+from p2pledger.ledger.market.features.corporate_actions.feature import CORPORATE_ACTIONS
+from p2pledger.ledger.market.features.drafts.feature import DRAFTS
+from p2pledger.ledger.market.features.escrow.feature import ESCROW
+from p2pledger.ledger.market.features.governance.feature import GOVERNANCE
+from p2pledger.ledger.market.features.instruments.feature import INSTRUMENTS
+from p2pledger.ledger.market.features.links.feature import LINKS
+from p2pledger.ledger.market.features.netting.feature import NETTING
+from p2pledger.ledger.market.features.offers.feature import OFFERS
+from p2pledger.ledger.market.features.orders.feature import ORDERS
+from p2pledger.ledger.market.features.parties.feature import PARTIES
+from p2pledger.ledger.market.features.payments.feature import PAYMENTS
+from p2pledger.ledger.market.features.recovery.feature import RECOVERY
+from p2pledger.ledger.market.features.repo.feature import REPO
+from p2pledger.ledger.market.features.settlement.feature import SETTLEMENT
+from p2pledger.ledger.market.features.validators.feature import VALIDATORS
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.lookup import encumbrancer_of
+from p2pledger.ledger.rule import Rule
+from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["ENCUMBRANCERS", "Encumbrancer", "encumbrancer_of"]
+__all__ = ["ENCUMBRANCERS", "RULES", "Encumbrancer", "encumbrancer_of"]
 
-
-class Withdraw(Protocol):
-    """Ends an encumbrance, after which all of its units are free; for an order that takes some of them."""
-
-    def __call__(self, books: Books, place: BlockContext, reference: bytes, /) -> None: ...
-
-
-class PassTitle(Protocol):
-    """Writes that an amount of the units is the target's. Whoever calls moves them."""
-
-    def __call__(self, books: Books, reference: bytes, source: bytes, target: bytes, amount: int, /) -> None: ...
-
-
-@dataclass(frozen=True, slots=True)
-class Encumbrancer:
-    """One kind of object that encumbers units.
-
-    ``name``        what it is called, for people
-    ``table``       where it has a row, under the reference under which its units lie
-    ``withdraw``    how it gives way to an order; None where it is somebody's right, which the order respects
-    ``pass_title``  what it writes when units that it keeps become another's; None where it does not say whose they are
-    ``takers``      the accounts to which it brings something in exchange; None where it brings nothing
-    ``key``         that of its row, where it is not the reference itself
-    """
-
-    name: str
-    bucket: Bucket
-    table: Table
-    withdraw: Withdraw | None = None
-    pass_title: PassTitle | None = None
-    takers: Callable[[Books, bytes], Iterable[bytes]] | None = None
-    key: Callable[[bytes], bytes] = bytes
-
-
-ENCUMBRANCERS: Final[tuple[Encumbrancer, ...]] = (
-    Encumbrancer("controller", Bucket.LOCKED, Table.ACCOUNTS),
-    Encumbrancer("instruction", Bucket.SETTLING, Table.INSTRUCTIONS, takers=takers_of),
-    Encumbrancer("offer", Bucket.ESCROWED, Table.OFFERS, withdraw=withdraw_for_order),
-    Encumbrancer("escrow", Bucket.ESCROWED, Table.ESCROWS, pass_title=pass_on),
-    Encumbrancer("payment", Bucket.PENDING, Table.PAYMENTS, withdraw=cancel_for_order),
-    Encumbrancer("cycle", Bucket.PAID_IN, Table.NETTING, key=market_key_of),
-    Encumbrancer("market", Bucket.PLEDGED, Table.NETTING, key=market_key_of),
-    Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),
-    Encumbrancer("contract", Bucket.PLEDGED, Table.CONTRACTS, key=ContractRow.key),
-    Encumbrancer("repo", Bucket.PLEDGED, Table.REPOS, key=RepoRow.key),
-    Encumbrancer("repo margin", Bucket.PLEDGED, Table.REPOS, key=AgreementRow.key),
-    Encumbrancer("venue", Bucket.COMMITTED, Table.CREDIT, withdraw=end_for_order, key=Position.key),
+FEATURES: Final[tuple[Feature, ...]] = (
+    ACCOUNTS,
+    VALIDATORS,
+    PARTIES,
+    GOVERNANCE,
+    RECOVERY,
+    INSTRUMENTS,
+    CALENDARS,
+    DRAFTS,
+    SETTLEMENT,
+    OFFERS,
+    PAYMENTS,
+    LINKS,
+    ESCROW,
+    ORDERS,
+    NETTING,
+    CONTRACTS,
+    CORPORATE_ACTIONS,
+    REPO,
 )
-"""All that encumber units. Several may share a bucket."""
+"""All features. Each imports only from those before it. Append new ones."""
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {kind: rule for feature in FEATURES for kind, rule in feature.rules.items()}
+)
+"""The rule of each operation, in all rules versions."""
+
+HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
+    {kind: handler for feature in FEATURES for kind, handler in feature.scheduled_tasks.items()}
+)
+"""The handler of each kind of scheduled task."""
+
+ENCUMBRANCERS: Final[tuple[Encumbrancer, ...]] = tuple(
+    each
+    for feature in FEATURES
+    if not isinstance(feature.encumbrancers, NotApplicable)
+    for each in feature.encumbrancers
+)
+"""All kinds of objects that encumber units. Several may share a bucket."""
 
 
-def encumbrancer_of(books: Books, spot: Spot) -> Encumbrancer | None:
-    """What keeps the units of a spot; None of free ones.
-
-    There is one answer: a reference is a hash over the operation that made the object, so it stands in one table only.
-    """
-    for each in ENCUMBRANCERS:
-        if each.bucket is spot.bucket and books.read(each.table, each.key(spot.reference)) is not None:
-            return each
-    return None
+def check_invariants(state: Readable) -> list[str]:
+    """Return every inconsistency that a feature finds in a state. It reads all rows, so it is for tests and audits."""
+    return [
+        f"{feature.name}: {found}" for feature in FEATURES for check in feature.invariants for found in check(state)
+    ]

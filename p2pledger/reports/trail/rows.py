@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import re
-import sys
 from dataclasses import fields, is_dataclass
 from enum import Enum
-from functools import cache
 from typing import Any, Final
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
 from p2pledger.ledger.market.features.settlement.rows import Moment
-from p2pledger.ledger.tables import Account, Asset, Holding, PartRow, Table, TableRow
+from p2pledger.ledger.tables import Holding, PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
@@ -27,6 +26,10 @@ _AMOUNTS: Final = frozenset(
     {"amount", "free", "locked", "issued", "redeemed", "quantity", "arrived", "departed", "issue_size"}
 )
 _INTERNAL: Final = frozenset({"legs_digest", "legs_there", "due_kind", "is_principal", "over"})
+_KINDS: Final[dict[tuple[Table, int | None], Any]] = {
+    (row.table, row.kind if issubclass(row, PartRow) else None): row for feature in FEATURES for row in feature.rows
+}
+"""(table, first byte of the key if several kinds of rows share the table) -> the class of these rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +61,7 @@ def account_text(books: Books, account: bytes) -> str:
 
 def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
     """The fields in which a row differs between two states."""
-    kind = _kinds().get((table, key[0])) or _kinds().get((table, None))
+    kind = _KINDS.get((table, key[0])) or _KINDS.get((table, None))
     if kind is None:
         raw = [(books.read(table, key) or b"").hex() for books in (before, after)]
         return Change(table.name.lower(), key.hex(), (FieldChange("bytes", *raw),))
@@ -81,22 +84,6 @@ def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
     record = re.sub("(?<=.)(?=[A-Z])", " ", kind.__name__.removesuffix("Row")).lower()
     reference = row.reference if table is Table.INSTRUCTIONS else ""
     return Change(record, f"{named} ({reference})" if reference else named, tuple(changes))
-
-
-@cache
-def _kinds() -> dict[tuple[Table, int | None], Any]:
-    """(table, first byte of the key where kinds of rows share it) -> the class of such rows."""
-    found: dict[tuple[Table, int | None], Any] = {(Table.ACCOUNTS, None): Account, (Table.ASSETS, None): Asset}
-    kinds = TableRow.__subclasses__()
-    for kind in kinds:
-        kinds += kind.__subclasses__()
-        if issubclass(kind, PartRow) and not hasattr(kind, "kind"):  # A base of several kinds.
-            continue
-        # A dataclass with slots leaves its first version behind, which its module does not know.
-        is_current = getattr(sys.modules.get(kind.__module__), kind.__name__, None) is kind
-        if is_current and kind.__module__.startswith("p2pledger.") and hasattr(kind, "table"):
-            found[kind.table, kind.kind if issubclass(kind, PartRow) else None] = kind
-    return found
 
 
 def _parts(table: Table, key: bytes, kind: type[Any]) -> list[bytes]:

@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import Any
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
-from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Table

@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.ledger.market.catalogue import ENCUMBRANCERS, encumbrancer_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
-from p2pledger.ledger.market.features.orders.invariants import check_escrows
+from p2pledger.ledger.market.features.escrow.invariants import check_escrows
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.market.buckets import Bucket

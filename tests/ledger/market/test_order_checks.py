@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.market.conditions.orders import Attachment, OrderOver, OrderRow, OrderStatus, over_key
+from p2pledger.ledger.market.features.escrow.invariants import check_escrows
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
-from p2pledger.ledger.market.features.orders.invariants import check_escrows, check_orders
+from p2pledger.ledger.market.features.orders.invariants import check_orders
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance, Spot, encumbrance_key
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.market.escrow import OpenEscrow

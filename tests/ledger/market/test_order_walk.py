@@ -12,7 +12,8 @@ from collections.abc import Callable
 
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.orders import OrderOver, spots_of
-from p2pledger.ledger.market.features.orders.invariants import check_escrows, check_orders
+from p2pledger.ledger.market.features.escrow.invariants import check_escrows
+from p2pledger.ledger.market.features.orders.invariants import check_orders
 from p2pledger.ledger.market.holdings.buckets import Spot, locked_by
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket

@@ -9,10 +9,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from p2pledger.ledger.market.conditions import claims, holders, omnibus, permissions
-from p2pledger.ledger.market.features.instruments import listing
-from p2pledger.ledger.market.features.parties import registration
-from p2pledger.ledger.operations import RULES
+from p2pledger.ledger.market.catalogue import RULES
+from p2pledger.ledger.market.features.instruments import holder_rules, listing
+from p2pledger.ledger.market.features.parties import claims, omnibus, permissions, registration
 from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,
@@ -209,7 +208,9 @@ ELSEWHERE = {
 
 def test_every_refusal_that_a_rule_names_is_tried_in_its_order() -> None:
     ours = [*PARTY_OPERATIONS, *INSTRUMENT_OPERATIONS]
-    named = {kind for module in (claims, holders, listing, omnibus, permissions, registration) for kind in module.RULES}
+    named = {
+        kind for module in (claims, holder_rules, listing, omnibus, permissions, registration) for kind in module.RULES
+    }
     assert named == set(ours)
     for kind in ours:
         text = re.search(r"refuses +(.+?)\n\n", f"{RULES[kind].__doc__}\n\n", re.DOTALL)

@@ -14,7 +14,6 @@ from p2pledger.ledger.market.reading.readers import (
     QUERIES,
     READERS,
     TABLES,
-    VIEWS,
     NotEntitled,
     Reader,
     Tells,
@@ -54,9 +53,8 @@ def closed() -> World:
     return world
 
 
-def test_whoever_adds_a_query_a_view_or_a_table_says_of_whom_it_tells() -> None:
+def test_whoever_adds_a_query_or_a_table_says_of_whom_it_tells() -> None:
     assert set(QUERIES) == set(queries.KINDS), "give each query its line in reading/readers.py"
-    assert set(VIEWS) == set(views.VIEWS), "give each view its line in reading/readers.py"
     assert set(TABLES) == set(Table), "give each table its line in reading/readers.py"
 
 
@@ -209,7 +207,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "order_records": (b"",),
         "settled": (row.final.height, 0),
     }
-    private = {name for name, tells in VIEWS.items() if tells is not Tells.PUBLIC}
+    private = {name for name, tells in views.AUDIENCES.items() if tells is not Tells.PUBLIC}
     assert set(arguments) == private, "say here how a new view is asked about others"
     place = BlockContext(closed.height, closed.now_ms, closed.spec, 4)
     told = {}

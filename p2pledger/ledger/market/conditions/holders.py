@@ -21,32 +21,28 @@ The core judges the same from the same rows (``native/market/holders.c``): what 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
-from types import MappingProxyType
-from typing import Any, ClassVar, Final
+from typing import TYPE_CHECKING, ClassVar, Final
 
+from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions import claims, permissions
+from p2pledger.ledger.market.conditions import claims
 from p2pledger.ledger.market.conditions.claims import HolderRules, rule_name
 from p2pledger.ledger.market.conditions.custody import beneficiaries_of, is_omnibus
 from p2pledger.ledger.market.conditions.instruments import circulating, instrument_of
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.holdings.buckets import Bucket
-from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import NOBODY, AssetFlag, Holding, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.governance import PortHolding
-from p2pledger.primitives.market.instruments import PARTS_PER_MILLION, SetHolderRules
-from p2pledger.primitives.market.parties import country_is_valid
+from p2pledger.primitives.market.instruments import PARTS_PER_MILLION
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
 
 __all__ = [
     "MOST_COUNTED",
-    "RULES",
     "HolderGuard",
     "HolderSum",
     "change",
@@ -60,6 +56,9 @@ __all__ = [
     "sum_of",
     "withdraw",
 ]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 MOST_COUNTED: Final = 20_000
 """Most holdings of an asset that one operation counts: rules about more holders are set before they are so many."""
@@ -107,7 +106,7 @@ def holder_count(books: Books, asset: bytes) -> HolderSum:
     return books.row(HolderSum, asset + NOBODY) or _NOTHING
 
 
-def _put(books: Books, asset: bytes, holder: bytes, row: HolderSum) -> None:
+def put_sum(books: Books, asset: bytes, holder: bytes, row: HolderSum) -> None:
     books.put(HolderSum, asset + holder, None if row == _NOTHING else row)
 
 
@@ -116,12 +115,12 @@ def change(books: Books, asset: bytes, holder: bytes, by: int, promised: int = 0
     assert holder != NOBODY, "nobody holds"
     old = sum_of(books, asset, holder)
     new = HolderSum(old.amount + by, min(max(old.promised + promised, 0), U64_MAX))
-    _put(books, asset, holder, new)
+    put_sum(books, asset, holder, new)
     held = (new.amount > 0) - (old.amount > 0)
     coming = _is_coming(new) - _is_coming(old)
     if held or coming:
         count = holder_count(books, asset)
-        _put(books, asset, NOBODY, HolderSum(count.amount + held, count.promised + coming))
+        put_sum(books, asset, NOBODY, HolderSum(count.amount + held, count.promised + coming))
 
 
 def _is_coming(row: HolderSum) -> int:
@@ -251,60 +250,3 @@ def miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
         (asset, NOBODY, "holders of an asset without rules are counted", 0, len(sums)) for asset, sums in kept.items()
     ]
     return found
-
-
-class SetHolderRulesRule:
-    """Says who may come to hold an asset, and how much of it; without any condition, ends that.
-
-    who may     the depository of the asset's register
-    signed by   by
-    needs       countries as ISO 3166-1 writes them; where the asset was not counted before, or will not be any more, at
-                most 20,000 holdings
-    changes     the rules, for what begins from now on; the flag HOLDERS; the sums, which are counted anew from what is
-                held when rules begin, and go when rules end
-    refuses     unknown_asset, not_permitted, bad_party, holder_limit
-    """
-
-    def must_sign(self, books: Books, operation: SetHolderRules) -> Iterator[bytes]:
-        yield operation.by
-
-    def execute(self, books: Books, operation: SetHolderRules, place: BlockContext) -> None:
-        asset = operation.asset
-        require_asset(books, asset)
-        permissions.require(books, place, operation.by, operation.code, asset=asset)
-        if not all(country_is_valid(country) for country in operation.countries):
-            raise Refused(Reason.BAD_PARTY, rule="country (ISO 3166-1 alpha-2)")
-        present = books.row(HolderRules, asset)
-        conditions = (
-            operation.required,
-            operation.refused,
-            operation.countries,
-            operation.most_holders,
-            operation.most_share_ppm,
-        )
-        if not any(conditions):
-            _end_counting(books, asset)
-            return
-        if present is None:
-            sums = recount(books, asset, MOST_COUNTED)
-            for holder, amount in sums.items():
-                _put(books, asset, holder, HolderSum(amount))
-            _put(books, asset, NOBODY, HolderSum(len(sums)))
-            set_asset_flag(books, asset, AssetFlag.HOLDERS, True)
-        version = 1 if present is None else present.version + 1
-        books.put(HolderRules, asset, HolderRules(version, *conditions))
-
-
-def _end_counting(books: Books, asset: bytes) -> None:
-    keys: list[bytes] = []
-    for key, _ in books.rows(HolderSum, asset):
-        if len(keys) > MOST_COUNTED:
-            raise Refused(Reason.HOLDER_LIMIT, rule=f"at most {MOST_COUNTED} holdings can be counted at once")
-        keys.append(key)
-    for key in keys:
-        books.put(HolderSum, key, None)
-    books.put(HolderRules, asset, None)
-    set_asset_flag(books, asset, AssetFlag.HOLDERS, False)
-
-
-RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({SetHolderRules: SetHolderRulesRule()})

@@ -21,39 +21,30 @@ Only a quarantine that says so holds irrevocable instructions, with all of their
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from types import MappingProxyType
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.parties import has_role, holder_of
-from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
-from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag, Table, TableRow
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.ledger.tables import NOBODY, AssetFlag, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.money import (
-    Attest,
-    AuthoriseMoney,
-    LockedTrades,
     MoneyKind,
     PayAcross,
-    Quarantine,
-    SetPaymentPolicy,
 )
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, since
+from p2pledger.primitives.schema.forms import since
 
 __all__ = [
     "MONEY_GUARD",
     "MONEY_SUPPLY_GUARD",
-    "RULES",
     "Attestation",
     "Money",
     "MoneyGuard",
@@ -127,7 +118,7 @@ class Attestation(TableRow):
         return max(0, self.value - self.paid_out_since)
 
 
-def _slot(time_ms: int, greatest_age_ms: int) -> int:
+def slot_of(time_ms: int, greatest_age_ms: int) -> int:
     return time_ms // max(1, greatest_age_ms // _SLOTS)
 
 
@@ -136,8 +127,8 @@ def note_paid_out(books: Books, place: BlockContext, asset: bytes, amount: int) 
     money, row = books.row(Money, asset), books.row(Attestation, asset)
     assert money is not None, "a payment in money that nobody has authorised"
     assert row is not None, "authorised bank money without a row of attestation"
-    now = _slot(place.time_ms, money.greatest_age_ms)
-    oldest = _slot(max(0, place.time_ms - money.greatest_age_ms), money.greatest_age_ms)
+    now = slot_of(place.time_ms, money.greatest_age_ms)
+    oldest = slot_of(max(0, place.time_ms - money.greatest_age_ms), money.greatest_age_ms)
     slots = {slot: paid for slot, paid in row.paid_out if slot >= oldest}
     slots[now] = min(U64_MAX, slots.get(now, 0) + amount)
     books.put(Attestation, asset, replace(row, paid_out=tuple(sorted(slots.items()))))
@@ -164,21 +155,21 @@ def require_not_held(books: Books, asset: bytes) -> None:
         raise Refused(Reason.QUARANTINED, f"quarantine of {asset_text(asset)}")
 
 
-def _base_money(books: Books, instrument: bytes) -> Iterator[tuple[bytes, Money]]:
+def base_monies(books: Books, instrument: bytes) -> Iterator[tuple[bytes, Money]]:
     """The base money of a currency, given by the 12 bytes of its instrument."""
     return ((asset, row) for asset, row in books.rows(Money, instrument) if row.kind is MoneyKind.BASE)
 
 
 def central_bank_of(books: Books, instrument: bytes) -> bytes | None:
     """The party whose base money a currency has; None where it has none."""
-    for asset, _ in _base_money(books, instrument):
+    for asset, _ in base_monies(books, instrument):
         return holder_of(books, require_asset(books, asset).issuer)
     return None
 
 
 def flags_at_birth(books: Books, asset: bytes, kind: AssetKind) -> int:
     """The flags of a new asset: money of a currency that allows authorised money only is unapproved."""
-    if kind is AssetKind.MONEY and any(row.only_authorised for _, row in _base_money(books, asset[:12])):
+    if kind is AssetKind.MONEY and any(row.only_authorised for _, row in base_monies(books, asset[:12])):
         return int(AssetFlag.UNAPPROVED)
     return 0
 
@@ -250,179 +241,3 @@ class MoneySupplyGuard:
 
 MONEY_GUARD: Final = MoneyGuard()
 MONEY_SUPPLY_GUARD: Final = MoneySupplyGuard()
-
-
-class AuthoriseMoneyRule:
-    """Admits an asset as base money or as a bank's money, or changes the terms of one that is admitted.
-
-    who may     a central bank: for its own base money, and for bank money whose reserves are in its base money
-    signed by   central_bank, then the asset's issuer, then for bank money reserve_account
-    needs       an asset that is money; for bank money: base money of the same currency and precision, a reserve account
-                of the bank, an attestor who is somebody else, a greatest age
-    changes     the asset is authorised; it is not unapproved any more; under a new greatest age the last attestation
-                serves no more
-    refuses     (unknown_asset), not_permitted, wrong_money, unknown_money, unknown_account
-    """
-
-    def must_sign(self, books: Books, operation: AuthoriseMoney) -> Iterator[bytes]:
-        yield operation.central_bank
-        yield require_asset(books, operation.asset).issuer
-        if operation.reserve_account:
-            yield operation.reserve_account
-
-    def execute(self, books: Books, operation: AuthoriseMoney, place: BlockContext) -> None:
-        asset = operation.asset
-        permissions.require(books, place, operation.central_bank, operation.code, asset=asset)
-        row, present = require_asset(books, asset), books.row(Money, asset)
-        if row.kind is not AssetKind.MONEY:
-            raise Refused(Reason.WRONG_MONEY, "a security is no money")
-        if present is not None and present.kind is not operation.kind:
-            raise Refused(Reason.WRONG_MONEY, "base money stays base money, and bank money stays bank money")
-        if operation.kind is MoneyKind.BASE:
-            self._judge_base(books, operation, row.issuer)
-        else:
-            self._judge_bank(books, operation, row.issuer, row.decimals)
-        changed = replace(
-            present or Money(operation.kind),
-            reserve_asset=operation.reserve_asset,
-            reserve_account=operation.reserve_account,
-            attestor=operation.attestor,
-            greatest_age_ms=operation.greatest_age_ms,
-        )
-        if present is None and operation.kind is MoneyKind.BASE:
-            exclusive = any(other.only_authorised for _, other in _base_money(books, asset[:12]))
-            changed = replace(changed, only_authorised=exclusive)
-        books.put(Money, asset, changed)
-        if operation.kind is MoneyKind.BANK and present is None:
-            books.put(Attestation, asset, Attestation(0, 0, NOBODY, 0))
-        elif present is not None and present.greatest_age_ms != operation.greatest_age_ms:
-            # Payments were forgotten by the old age: what was attested, or will be about the time before, is too old.
-            books.put(Attestation, asset, Attestation(0, place.time_ms, NOBODY, 0))
-        set_asset_flag(books, asset, AssetFlag.UNAPPROVED, False)
-
-    def _judge_base(self, books: Books, operation: AuthoriseMoney, issuer: bytes) -> None:
-        if operation.reserve_asset or operation.reserve_account or operation.attestor or operation.greatest_age_ms:
-            raise Refused(Reason.WRONG_MONEY, "base money has no reserves and no attestor")
-        central_bank = holder_of(books, operation.central_bank)
-        if holder_of(books, issuer) != central_bank:
-            raise Refused(Reason.WRONG_MONEY, "the central bank alone issues base money")
-        if central_bank_of(books, operation.asset[:12]) not in (None, central_bank):
-            raise Refused(Reason.WRONG_MONEY, "a currency has one central bank")
-
-    def _judge_bank(self, books: Books, operation: AuthoriseMoney, issuer: bytes, decimals: int) -> None:
-        if not (operation.reserve_asset and operation.reserve_account and operation.attestor):
-            raise Refused(Reason.WRONG_MONEY, "bank money has reserves and an attestor")
-        require_money(books, operation.reserve_asset, MoneyKind.BASE)
-        reserve = require_asset(books, operation.reserve_asset)
-        if operation.reserve_asset[:12] != operation.asset[:12] or reserve.decimals != decimals:
-            raise Refused(Reason.WRONG_MONEY, "reserves are of the same currency and precision")
-        if holder_of(books, reserve.issuer) != holder_of(books, operation.central_bank):
-            raise Refused(Reason.WRONG_MONEY, "a central bank admits banks to its own base money")
-        bank = holder_of(books, issuer)
-        if not has_role(books, issuer, Role.BANK):
-            raise Refused(Reason.WRONG_MONEY, "bank money is issued by a bank")
-        if holder_of(books, operation.reserve_account) != bank:
-            raise Refused(Reason.WRONG_MONEY, "the reserve account is the bank's")
-        require_account(books, operation.attestor)
-        if holder_of(books, operation.attestor) == bank:
-            raise Refused(Reason.WRONG_MONEY, "a bank does not attest its own deposits")
-        if not operation.greatest_age_ms:
-            raise Refused(Reason.WRONG_MONEY, "an attestation of bank money grows old")
-        present = books.row(Money, operation.asset)
-        if present is not None and present.reserve_asset != operation.reserve_asset:
-            raise Refused(Reason.WRONG_MONEY, "bank money keeps the base money of its reserves")
-
-
-class AttestRule:
-    """States the deposits that stand behind a bank's money at a moment.
-
-    who may     the attestor whom the money's authorisation names
-    signed by   the attestor
-    needs       authorised bank money; a moment after that of the last attestation and of the last change of its
-                greatest age, and not after the block's
-    changes     what the bank may have in circulation when it mints
-    refuses     (unknown_money, wrong_money), not_permitted, wrong_time
-    """
-
-    def must_sign(self, books: Books, operation: Attest) -> Iterator[bytes]:
-        yield require_money(books, operation.asset, MoneyKind.BANK).attestor
-
-    def execute(self, books: Books, operation: Attest, place: BlockContext) -> None:
-        asset = operation.asset
-        money = require_money(books, asset, MoneyKind.BANK)
-        permissions.require(books, place, money.attestor, operation.code, asset=asset, amount=operation.value)
-        if operation.as_of_ms > place.time_ms:
-            raise Refused(Reason.WRONG_TIME, "an attestation speaks of what was")
-        present = books.row(Attestation, asset)
-        assert present is not None, "authorised bank money without a row of attestation"
-        if operation.as_of_ms <= present.as_of_ms:
-            raise Refused(Reason.WRONG_TIME, "a later attestation is there, or later terms")
-        first = _slot(operation.as_of_ms, money.greatest_age_ms)
-        paid_out = tuple(pair for pair in present.paid_out if pair[0] >= first)
-        row = Attestation(operation.value, operation.as_of_ms, operation.document, place.height, paid_out)
-        books.put(Attestation, asset, row)
-
-
-class QuarantineRule:
-    """Stops new uses of a failed bank's money, or lifts that.
-
-    who may     the central bank of the currency, or a regulator
-    signed by   authority
-    needs       authorised bank money
-    changes     the money is quarantined, or not any more; trades locked in it settle or are held, as it says
-    refuses     not_permitted, unknown_money, wrong_money
-    """
-
-    def must_sign(self, books: Books, operation: Quarantine) -> Iterator[bytes]:
-        yield operation.authority
-
-    def execute(self, books: Books, operation: Quarantine, place: BlockContext) -> None:
-        asset, authority = operation.asset, operation.authority
-        permissions.require(books, place, authority, operation.code, asset=asset)
-        money = require_money(books, asset, MoneyKind.BANK)
-        is_own = central_bank_of(books, asset[:12]) == holder_of(books, authority)
-        if not is_own and not has_role(books, authority, Role.REGULATOR):
-            raise Refused(Reason.WRONG_MONEY, "a central bank quarantines money of its own currency")
-        since_ms = (money.quarantined_ms or place.time_ms) if operation.on else 0
-        holds = operation.on and operation.locked_trades is LockedTrades.HOLD
-        changed = replace(money, quarantined_ms=since_ms, document=operation.document, holds_locked=holds)
-        books.put(Money, asset, changed)
-        set_asset_flag(books, asset, AssetFlag.QUARANTINED, operation.on)
-
-
-class SetPaymentPolicyRule:
-    """Says whether a currency may be paid with in authorised money alone.
-
-    who may     the central bank of the currency
-    signed by   central_bank
-    needs       base money of the central bank in the currency
-    changes     on: money of the currency that is not authorised becomes unapproved, also what is defined later;
-                off: it is not any more
-    refuses     not_permitted, wrong_money
-    """
-
-    def must_sign(self, books: Books, operation: SetPaymentPolicy) -> Iterator[bytes]:
-        yield operation.central_bank
-
-    def execute(self, books: Books, operation: SetPaymentPolicy, place: BlockContext) -> None:
-        permissions.require(books, place, operation.central_bank, operation.code)
-        instrument = operation.currency.encode().ljust(12, b"\0")
-        if central_bank_of(books, instrument) != holder_of(books, operation.central_bank):
-            raise Refused(Reason.WRONG_MONEY, "a central bank sets the policy of its own currency")
-        for asset, row in list(_base_money(books, instrument)):
-            books.put(Money, asset, replace(row, only_authorised=operation.on))
-        for asset, defined in list(books.rows(Asset, instrument)):
-            if defined.kind is AssetKind.MONEY:
-                unapproved = operation.on and books.row(Money, asset) is None
-                set_asset_flag(books, asset, AssetFlag.UNAPPROVED, unapproved)
-
-
-RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
-    {
-        AuthoriseMoney: AuthoriseMoneyRule(),
-        Attest: AttestRule(),
-        Quarantine: QuarantineRule(),
-        SetPaymentPolicy: SetPaymentPolicyRule(),
-    }
-)
-"""The rules of money; those of payments: ``payments/rules.py``."""

@@ -11,12 +11,12 @@ pool than another (so also the Uniform Commercial Code, section 8-503 (b)).
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from types import MappingProxyType
-from typing import Any, Final
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final
 
+from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions import holders, instruments, orders, permissions
+from p2pledger.ledger.market.conditions import holders, orders
 from p2pledger.ledger.market.conditions.corporate_actions import write_down_before
 from p2pledger.ledger.market.conditions.custody import (
     Beneficiary,
@@ -26,16 +26,17 @@ from p2pledger.ledger.market.conditions.custody import (
     is_omnibus,
 )
 from p2pledger.ledger.market.conditions.held import holds_on
-from p2pledger.ledger.market.conditions.parties import Owner, holder_of
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Movement
-from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
-from p2pledger.ledger.tables import NOBODY, AccountFlag, Party
-from p2pledger.primitives.market.parties import Allocate
+from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.tables import NOBODY, AccountFlag
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["HOUSE_RULE", "RULES", "OmnibusGuard", "credit_customer", "in_proportion", "reallocate", "require_unordered"]
+__all__ = ["HOUSE_RULE", "OmnibusGuard", "credit_customer", "in_proportion", "reallocate", "require_unordered"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 HOUSE_RULE: Final = "an omnibus account disposes of the house's part"
 """Name of the rule, as refusals carry it."""
@@ -132,50 +133,3 @@ def require_unordered(
             free -= held.amount
             if free < amount:
                 raise Refused(Reason.ORDER_STOPS, rule=orders.name_of(held.order))
-
-
-class AllocateRule:
-    """Moves shares in an omnibus account from one beneficiary, or the house, to another.
-
-    who may     a depository, broker or bank that owns the account
-    signed by   the account's owner
-    needs       an omnibus account; an active asset; beneficiaries that are parties; the amount in the share of the
-                source, or free in the account and nobody's share; no order over the source, or over so much of the
-                account that the rest is smaller; a target that may hold the asset
-    changes     the shares, and the sums of holders of a counted asset; no unit moves
-    refuses     (bad_custody), zero_amount, same_account, unknown_asset, not_permitted, unknown_party, inactive,
-                insufficient_allocation, order_stops, ineligible, holder_limit
-    """
-
-    def must_sign(self, books: Books, operation: Allocate) -> Iterator[bytes]:
-        row = books.row(Owner, operation.account)
-        if row is None or not is_omnibus(books, operation.account):
-            raise Refused(Reason.BAD_CUSTODY, rule="no omnibus account")
-        yield row.owner
-
-    def execute(self, books: Books, operation: Allocate, place: BlockContext) -> None:
-        account, asset, amount = operation.account, operation.asset, operation.amount
-        source, target = operation.source, operation.target
-        require_amount(amount)
-        if source == target:
-            raise Refused(Reason.SAME_ACCOUNT)
-        require_asset(books, asset)
-        house = holder_of(books, account)
-        permissions.require(books, place, house, operation.code, asset=asset, amount=amount)
-        for party in (source, target):
-            if party and (party == NOBODY or books.row(Party, party) is None):
-                raise Refused(Reason.UNKNOWN_PARTY)
-        instruments.judge(books, asset)
-        if source:
-            present = allocated(books, account, asset, source)
-        else:
-            present = books.holding(asset, account).free - allocated(books, account, asset)
-        if present < amount:
-            raise Refused(Reason.INSUFFICIENT_ALLOCATION, rule="share" if source else HOUSE_RULE)
-        require_unordered(books, place, account, asset, source, amount)
-        if holders.is_counted(books, asset):
-            holders.judge(books, place, asset, target or house, amount, source or house)
-        reallocate(books, account, asset, source, target, amount)
-
-
-RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({Allocate: AllocateRule()})

@@ -20,30 +20,28 @@ The core judges the same from the same rows (``native/market/conditions.c``): wh
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from functools import lru_cache
-from types import MappingProxyType
-from typing import Any, ClassVar, Final, Self
+from typing import TYPE_CHECKING, ClassVar, Final, Self
 
+from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.instruments import class_of, holds_until
 from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.conditions.rulebook import Article, article_of, as_voted
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag, Party, Table, TableRow, register_of
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.parties import DropPermission, Effect, Role, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, Role, RoleNumber, SetPermission
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
 
 __all__ = [
     "MOST_PERMISSIONS",
     "PLAIN",
-    "RULES",
     "Decision",
     "Permission",
     "PermissionGuard",
@@ -57,6 +55,9 @@ __all__ = [
     "put_permission",
     "require",
 ]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 MOST_PERMISSIONS: Final = 256
 """Most permissions of a network: every operation of the market reads them all."""
@@ -301,29 +302,6 @@ def _flag_assets(books: Books, permission: Permission) -> None:
             set_asset_flag(books, asset, AssetFlag.PERMISSIONED, is_permissioned(books, asset))
 
 
-class SetPermissionRule:
-    """Sets a permission, or sets it anew.
-
-    who may     an operator; the depository of the register that is the permission's scope
-    signed by   by
-    needs       a party that exists, a register that exists, where they are named; operations that permissions can
-                concern: transfer, lock, issue, redeem, and those of the market save those that supervise or set
-                permissions; fewer than 256 others; a name that is free or was given by the same
-                party
-    changes     the permission; the flag PERMISSIONED of the assets that it covers, or covered, by a plain operation
-    refuses     unknown_register, not_permitted, unknown_party, bad_permission, already_registered
-    """
-
-    def must_sign(self, books: Books, operation: SetPermission) -> Iterator[bytes]:
-        yield operation.by
-
-    def execute(self, books: Books, operation: SetPermission, place: BlockContext) -> None:
-        if operation.register and books.register(operation.register) is None:
-            raise Refused(Reason.UNKNOWN_REGISTER)
-        require(books, place, operation.by, operation.code, register=operation.register or None)
-        put_permission(books, place, operation)
-
-
 def put_permission(books: Books, place: BlockContext, operation: SetPermission, *, is_trial: bool = False) -> None:
     """Sets it for one who may. ``by`` is ``NOBODY`` where governance does. A trial flags no assets."""
     key = permission_key(operation.name)
@@ -332,7 +310,7 @@ def put_permission(books: Books, place: BlockContext, operation: SetPermission, 
     setter = party_of(books, operation.by) or operation.by
     present = books.row(Permission, key)
     _require_sound(books, operation, place.rules_version, is_new=present is None)
-    if present is not None and not _is_setter(books, operation.by, present):
+    if present is not None and not is_setter(books, operation.by, present):
         raise Refused(Reason.ALREADY_REGISTERED, rule=operation.name)
     permission = Permission(
         setter,
@@ -356,13 +334,13 @@ def put_permission(books: Books, place: BlockContext, operation: SetPermission, 
 
 def drop_permission(books: Books, name: str, *, is_trial: bool = False) -> None:
     """Takes it away, whoever has set it."""
-    present = _require_permission(books, name)
+    present = require_permission(books, name)
     books.put(Permission, permission_key(name), None)
     if not is_trial:
         _flag_assets(books, present)
 
 
-def _require_permission(books: Books, name: str) -> Permission:
+def require_permission(books: Books, name: str) -> Permission:
     present = books.row(Permission, permission_key(name))
     if present is None:
         raise Refused(Reason.UNKNOWN_RECORD, rule=name)
@@ -383,7 +361,7 @@ def _require_sound(books: Books, operation: SetPermission, rules_version: int, *
         raise Refused(Reason.BAD_PERMISSION, rule=f"at most {MOST_PERMISSIONS} permissions")
 
 
-def _is_setter(books: Books, by: bytes, permission: Permission) -> bool:
+def is_setter(books: Books, by: bytes, permission: Permission) -> bool:
     if NOBODY in (by, permission.by):  # Governance overrules everybody, and nobody overrules governance.
         return by == NOBODY
     party = party_of(books, by) or by
@@ -391,29 +369,3 @@ def _is_setter(books: Books, by: bytes, permission: Permission) -> bool:
         return True
     entry = books.row(Party, party)
     return entry is not None and Role.OPERATOR in entry.roles
-
-
-class DropPermissionRule:
-    """Takes a permission away.
-
-    who may     the party that set it; an operator, unless governance has set it
-    signed by   by
-    needs       a permission of this name
-    changes     the permission goes; the flag PERMISSIONED of the assets that no other one covers
-    refuses     unknown_record, not_permitted, already_registered
-    """
-
-    def must_sign(self, books: Books, operation: DropPermission) -> Iterator[bytes]:
-        yield operation.by
-
-    def execute(self, books: Books, operation: DropPermission, place: BlockContext) -> None:
-        present = _require_permission(books, operation.name)
-        require(books, place, operation.by, operation.code, register=present.register or None)
-        if not _is_setter(books, operation.by, present):
-            raise Refused(Reason.ALREADY_REGISTERED, rule=operation.name)
-        drop_permission(books, operation.name)
-
-
-RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
-    {SetPermission: SetPermissionRule(), DropPermission: DropPermissionRule()}
-)

@@ -79,11 +79,15 @@ def schedule(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> Non
     books.put(Due, due_key(time_ms, kind, reference), Due())
 
 
+def is_scheduled(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> bool:
+    """Return whether the queue holds this task."""
+    return books.row(Due, due_key(time_ms, kind, reference)) is not None
+
+
 def unschedule(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> None:
     """Takes an item out of the queue, if it is there."""
-    key = due_key(time_ms, kind, reference)
-    if books.row(Due, key) is not None:
-        books.put(Due, key, None)
+    if is_scheduled(books, time_ms, kind, reference):
+        books.put(Due, due_key(time_ms, kind, reference), None)
 
 
 def next_due_ms(state: Readable) -> int | None:

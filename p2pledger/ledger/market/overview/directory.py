@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.parties import Owner
 from p2pledger.ledger.market.reading.access import PAGE, Reading, operations_of, optional
 from p2pledger.ledger.market.reading.readers import is_closed, keepers_of, wants_closed
-from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Party
 from p2pledger.primitives.codec import Fields

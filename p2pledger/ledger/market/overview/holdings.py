@@ -9,7 +9,6 @@ asset by asset.
 from __future__ import annotations
 
 from p2pledger.ledger import queries
-from p2pledger.ledger.market.catalogue import encumbrancer_of
 from p2pledger.ledger.market.conditions.custody import (
     LOOK_THROUGH,
     Beneficiary,
@@ -23,6 +22,7 @@ from p2pledger.ledger.market.conditions.instruments import is_mirror
 from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.conditions.parties import holder_of, party_of
 from p2pledger.ledger.market.holdings.buckets import encumbrances_of, locked_by
+from p2pledger.ledger.market.lookup import encumbrancer_of
 from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import NOBODY, register_of

@@ -8,8 +8,10 @@ from typing import Final, TypeVar
 from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books, Readable, Row
 from p2pledger.ledger.market.conditions.parties import accounts_of, holder_of, party_named, party_of
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
@@ -43,6 +45,7 @@ class Reading:
         self.scope = scope or Reader(version, reader)
         self.books = Books(version)
         self._decimals: dict[bytes, int] = {}
+        self._queue: list[bytes] | None = None
 
     def decimals(self, asset: bytes) -> int:
         if asset not in self._decimals:
@@ -68,6 +71,13 @@ class Reading:
         for key, data in queries.rows(self.version, kind.table, after=after or None):
             if wanted in data:
                 yield key, kind.decode(data)
+
+    def scheduled(self, *kinds: DueKind) -> list[DueItem]:
+        """Return the scheduled tasks of these kinds, the earliest first. The queue is read once for all callers."""
+        if self._queue is None:
+            self._queue = [key for key, _ in queries.rows(self.version, Table.DUE)]
+        wanted = frozenset(kinds)
+        return [DueItem.of(key) for key in self._queue if key[8] in wanted]
 
     def require_account(self, account: bytes) -> None:
         if self.books.account(account) is None:

@@ -30,7 +30,7 @@ somebody who may. No table leads from keys to parties, so who reads as a supervi
 session.
 
 A ``Reader`` is made for a key and a version of the state, and answers for as many accounts as a page has. Whoever adds
-a query, a view or a table says in ``QUERIES``, ``VIEWS`` or ``TABLES`` to whom it is told; a test fails without it.
+a query or a table says in ``QUERIES`` or ``TABLES`` who may read it; a test fails without it.
 """
 
 from __future__ import annotations
@@ -40,8 +40,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum
 from types import MappingProxyType
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books, Readable, validators_in_force
 from p2pledger.ledger.market.conditions.claims import Claim, topic_key
 from p2pledger.ledger.market.conditions.custody import SUPERVISORS, entitled_to, is_supervisor
@@ -57,7 +58,6 @@ __all__ = [
     "QUERIES",
     "READERS",
     "TABLES",
-    "VIEWS",
     "NotEntitled",
     "Reader",
     "Tells",
@@ -65,6 +65,9 @@ __all__ = [
     "keepers_of",
     "wants_closed",
 ]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 READERS: Final = "readers"
 """The topic of the claim by which the keeper of a register decides."""
@@ -266,57 +269,10 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "storage": Tells.PUBLIC,
         "turns": Tells.PUBLIC,
         "snapshot": Tells.ALL,
-        "view": Tells.OWN,  # as VIEWS says
+        "view": Tells.OWN,  # as each view declares
     }
 )
 """Kind of a query -> to whom it is answered."""
-
-VIEWS: Final[Mapping[str, Tells]] = MappingProxyType(
-    {
-        "positions": Tells.OWN,
-        "investor": Tells.OWN,
-        "look_through": Tells.OWN,
-        "instruction": Tells.OWN,
-        "instructions": Tells.OWN,
-        "forecast": Tells.OWN,
-        "tasks": Tells.OWN,
-        "posted_draft": Tells.OWN,
-        "posted_drafts": Tells.OWN,
-        "recovery": Tells.OWN,
-        "money_supply": Tells.PUBLIC,
-        "venue_report": Tells.OWN,
-        "orders": Tells.OWN,
-        "explain": Tells.PUBLIC,
-        "directory": Tells.PUBLIC,  # parties; their accounts go to those who may read everything
-        "signers": Tells.PUBLIC,
-        "instruction_reasons": Tells.OWN,
-        "instruction_list": Tells.OWN,
-        "shortages": Tells.OWN,
-        "order_records": Tells.OWN,
-        "proposals": Tells.PUBLIC,
-        "proposal": Tells.PUBLIC,
-        "rulebook": Tells.PUBLIC,
-        "limits": Tells.OWN,
-        "breaks": Tells.PUBLIC,
-        "evidence": Tells.PUBLIC,
-        "fail_rules": Tells.PUBLIC,
-        "penalties": Tells.OWN,
-        "settled": Tells.OWN,
-        "readers": Tells.PUBLIC,
-        "netting": Tells.OWN,
-        "cycle_nets": Tells.OWN,
-        "cycle_legs": Tells.OWN,
-        "losses": Tells.OWN,
-        "capacity": Tells.PUBLIC,
-        "actions": Tells.PUBLIC,
-        "income": Tells.OWN,
-        "repos": Tells.OWN,
-        "repo": Tells.OWN,
-        "contracts": Tells.OWN,
-        "contract": Tells.OWN,
-    }
-)
-"""Name of a view -> to whom its statement is told."""
 
 
 @dataclass(frozen=True, slots=True)

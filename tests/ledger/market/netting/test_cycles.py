@@ -15,8 +15,9 @@ from p2pledger import core
 from p2pledger.ledger.books import Written
 from p2pledger.ledger.market.conditions.corporate_actions import Entitled
 from p2pledger.ledger.market.conditions.holders import HolderSum, miscounts
+from p2pledger.ledger.market.features.escrow.invariants import check_escrows
 from p2pledger.ledger.market.features.netting.cycles import Phase
-from p2pledger.ledger.market.features.orders.invariants import check_escrows, check_orders
+from p2pledger.ledger.market.features.orders.invariants import check_orders
 from p2pledger.ledger.market.overview.views import NoView
 from p2pledger.ledger.report import movements
 from p2pledger.primitives.chain.transactions import Issue, Transfer

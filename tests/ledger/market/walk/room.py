@@ -20,6 +20,7 @@ from typing import Any, Final, Protocol, TypeVar
 from p2pledger import core
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, weekday_of
 from p2pledger.ledger.market.conditions.claims import Claim, Trusted
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
@@ -29,7 +30,6 @@ from p2pledger.ledger.market.features.contracts.execution import ContractRow, pl
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Matched, Processing, participants_of
-from p2pledger.ledger.operations import RULES
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.rules_in_force import RulesRow
@@ -171,7 +171,7 @@ WEIGHTS: Final = {
     contracts.AgreeContract: 5, contracts.SecureContract: 3,
 }  # fmt: skip
 """How often an operation is drawn, beside the others; 2 where it is not named."""
-KINDS: Final = tuple(kind for kind in RULES for _ in range(WEIGHTS.get(kind, 2)))
+KINDS: Final = tuple(kind for kind in sorted(RULES, key=lambda kind: kind.code) for _ in range(WEIGHTS.get(kind, 2)))
 """What a walk draws from."""
 
 

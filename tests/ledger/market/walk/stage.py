@@ -28,9 +28,9 @@ from p2pledger import _reference, core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.ledger.market.catalogue import check_invariants
 from p2pledger.ledger.market.conditions.money import Money as MoneyRow
 from p2pledger.ledger.market.conditions.orders import orders_over
-from p2pledger.ledger.market.features.links.rules import check_registers
 from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -40,7 +40,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind, next_due_ms
-from p2pledger.ledger.queries import check_conservation, check_native, rows
+from p2pledger.ledger.queries import rows
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome, execute_block, simulate
@@ -279,10 +279,8 @@ class Stage:
 
     def add_up(self) -> None:
         """Per asset and register, from rows alone."""
-        assert check_conservation(self.version) == []
-        assert check_registers(self.version) == []
+        assert check_invariants(self.version) == []
         recount_credit(self.books)
-        assert check_native(self.version) == []
 
     def _look_at_promises(self, before: core.Version, acts: Sequence[Act]) -> None:
         """Every locked instruction is foretold to settle at its date, and does, save an order of authority."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from p2pledger.ledger.market.conditions.corporate_actions import (
     ActionRow,
@@ -110,7 +110,13 @@ def income(read: Reading, fields: Fields) -> Income:
     What trades pass on is counted where it belongs.
     """
     party = fields.binary("party", 32)
-    accounts = read.accounts_for("the income of", party)
+    lines = income_lines(read, read.accounts_for("the income of", party))
+    lines.sort(key=lambda line: (line.pay_ms, line.asset, line.account))
+    return Income(party, read.name(party), tuple(lines[:PAGE]))
+
+
+def income_lines(read: Reading, accounts: Collection[bytes]) -> list[IncomeLine]:
+    """Return all income that is due to these accounts, unsorted."""
     passed: Counter[tuple[bytes, bytes]] = Counter()
     lines = []
     for identifier, row, claim in claims_of(read.books):
@@ -125,8 +131,7 @@ def income(read: Reading, fields: Fields) -> Income:
             units = _units_due(read, identifier, row, account) + passed[identifier, account]
             if units > 0:
                 lines.append(_income_line(read, identifier, row, account, units, _next(read, row)))
-    lines.sort(key=lambda line: (line.pay_ms, line.asset, line.account))
-    return Income(party, read.name(party), tuple(lines[:PAGE]))
+    return lines
 
 
 def _units_due(read: Reading, identifier: bytes, row: ActionRow, account: bytes) -> int:

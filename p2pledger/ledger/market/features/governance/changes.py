@@ -24,10 +24,10 @@ from p2pledger.ledger.market.features.governance.rows import (
 )
 from p2pledger.ledger.market.features.governance.seats import Seats
 from p2pledger.ledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
+from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.ledger.parameters_in_force import change_parameters
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.rules_in_force import RulesRow, newest_and_earliest
-from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
 from p2pledger.ledger.tables import NOBODY
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import PeerFault

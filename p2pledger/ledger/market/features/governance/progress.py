@@ -23,9 +23,9 @@ from p2pledger.ledger.market.features.governance.rows import (
     operator_at,
     put_proposal,
 )
+from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
 from p2pledger.ledger.tables import NOBODY, Table
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.changes import Change, Question, SeatValidator

@@ -8,8 +8,8 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.membership import is_expelled, require_unexpelled
 from p2pledger.ledger.market.conditions.parties import party_named
+from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
 from p2pledger.ledger.tables import Account, ValidatorsRow
 from p2pledger.primitives.chain.validators import Validator, quorum_of
 from p2pledger.primitives.market.changes import SeatValidator

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.markets import (
@@ -26,13 +27,11 @@ from p2pledger.ledger.market.features.netting.cycles import Cycle, CycleRow, Ent
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow, default_id, waiting_trade
 from p2pledger.ledger.market.features.settlement.rows import (
     NEVER,
-    InstructionRow,
-    Settlement,
     require_instruction,
 )
 from p2pledger.ledger.market.holdings.due import Due
-from p2pledger.ledger.market.overview.shortages import lacks_text, short_line
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.netting import NettingMode
@@ -52,7 +51,10 @@ from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.rates import rate_text
 
-__all__ = ["cycle_legs", "cycle_nets", "is_funded_net", "losses", "netting", "netting_tasks"]
+__all__ = ["cycle_legs", "cycle_nets", "losses", "netting", "netting_tasks"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 _MOST_CYCLES: Final = 200
 _MOST_NETS: Final = 5_000
@@ -207,14 +209,6 @@ def losses(read: Reading, fields: Fields) -> Losses:
     money = (market.money, read.decimals(market.money) if market.money else 0)
     times = (row.declared.time_ms, row.ended.time_ms)
     return Losses(market.name, member, *money, *times, row.closed_out, row.unpriced, tuple(lines))
-
-
-def is_funded_net(read: Reading, row: InstructionRow) -> bool:
-    """Whether an instruction waits for the open cycle of both, so that only the nets have to be funded."""
-    market = market_of(read.books, row.calendar)
-    if market is None or market.mode is not NettingMode.BOTH or row.settlement is Settlement.FAILING:
-        return False
-    return row.due_ms <= _closes_ms(read, market)
 
 
 def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books, Readable
-from p2pledger.ledger.market.catalogue import encumbrancer_of
 from p2pledger.ledger.market.conditions.orders import EVERY_ASSET, OrderOver, OrderRow, OrderStatus, name_of
 from p2pledger.ledger.market.conditions.parties import party_of
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
-from p2pledger.ledger.market.holdings.buckets import Encumbrance, Spot, amount_in
+from p2pledger.ledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import NOBODY, Account, AccountFlag, Asset, AssetFlag, Table
 from p2pledger.primitives.market.buckets import Bucket
 
-__all__ = ["check_escrows", "check_orders"]
+__all__ = ["check_orders"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 
 def check_orders(version: Readable) -> list[str]:
@@ -56,28 +60,4 @@ def check_orders(version: Readable) -> list[str]:
     for asset, data in rows(version, Table.ASSETS):
         if bool(Asset.decode(data).flags & AssetFlag.ORDERED) != (asset in everybody):
             findings.append(f"asset {asset.hex()} is {'not ' if asset in everybody else ''}flagged")
-    return findings
-
-
-def check_escrows(version: Readable) -> list[str]:
-    """What is wrong with what is encumbered, in sentences; an empty list means that nothing is.
-
-    Something keeps the units of each encumbrance; and the parts of an escrow are what is set aside for it, account by
-    account.
-    """
-    books = Books(version)
-    findings: list[str] = []
-    escrowed: dict[bytes, dict[tuple[bytes, bytes], int]] = {}
-    for key, row in books.rows(Encumbrance):
-        keeper = encumbrancer_of(books, Spot(row.bucket, key[48:]))
-        if keeper is None:
-            findings.append(f"units are {row.bucket.name.lower()} for {key[48:].hex()}, and nothing keeps them")
-        elif keeper.table is Table.ESCROWS:
-            escrowed.setdefault(key[48:], {})[key[:16], key[16:48]] = row.amount
-    for identifier, escrow in books.rows(EscrowRow):
-        parts = {(escrow.asset, account): amount for account, amount in escrow.parts}
-        if escrowed.get(identifier, {}) != parts or bool(parts) != (escrow.status is EscrowStatus.OPEN):
-            findings.append(f"escrow {identifier.hex()} is not what is set aside for it")
-        if parts and sum(parts.values()) != escrow.amount:
-            findings.append(f"the parts of escrow {identifier.hex()} do not make it up")
     return findings

@@ -24,7 +24,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.catalogue import Encumbrancer, encumbrancer_of
 from p2pledger.ledger.market.conditions.orders import (
     EVERY_ASSET,
     EVERYTHING,
@@ -41,8 +40,10 @@ from p2pledger.ledger.market.conditions.orders import (
 )
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
+from p2pledger.ledger.market.feature import Encumbrancer
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.lookup import encumbrancer_of
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Asset

@@ -26,9 +26,9 @@ from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.membership import RecoveredRow
 from p2pledger.ledger.market.conditions.parties import has_role, holder_of, party_named
 from p2pledger.ledger.market.features.governance.seats import voter_of
+from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
-from p2pledger.ledger.seat_rules import EPOCHS_AHEAD
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.making import replace

@@ -35,8 +35,9 @@ from p2pledger.ledger.market.features.settlement.rows import (
     legs_of,
     participants_of,
 )
-from p2pledger.ledger.market.overview.shortages import lacks_text, short_of_legs
+from p2pledger.ledger.market.features.settlement.shortfalls import short_of_legs
 from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.shortfalls import lacks_text
 from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.views import SideLine

@@ -22,8 +22,8 @@ from p2pledger.ledger.market.features.settlement.rows import (
     participants_of,
 )
 from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
+from p2pledger.ledger.market.features.settlement.shortfalls import short_of_legs
 from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.overview.shortages import short_of_legs
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.views import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.ledger.capacity import block_limits
-from p2pledger.ledger.elastic import PERIOD_MS, DecisionRow, Finding, attestations, period_of
+from p2pledger.ledger.market.features.validators.elastic import PERIOD_MS, DecisionRow, Finding, attestations, period_of
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.parameters_in_force import CHANGEABLE, settings
 from p2pledger.primitives.chain.capacity import AttestationLine, Capacity, CapacityDecision, ParameterLine

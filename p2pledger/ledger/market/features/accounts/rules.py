@@ -1,21 +1,6 @@
-"""The rules of every operation, as docs/reference/protocol/transactions.md states them; this file is that table in
-Python.
+"""The rules that open accounts, define assets, and issue, transfer, lock and redeem units.
 
-Each operation has one rule, and all rules have the same shape (``rule.py``):
-
-    must_sign(books, operation)        yields, in order, the accounts whose policies must be satisfied. It reads
-                                       the books as they were before the transaction, and refuses where a name
-                                       leads nowhere.
-    execute(books, operation, place)   checks in the stated order, the first failure decides, then writes into the
-                                       books.
-
-and the same headings: *who may*, *signed by*, *needs*, *changes*, *refuses* (in the order of the checks). Units change
-hands and bucket through ``market/move.py`` alone, which asks the guards of accounts and assets with flags.
-
-Here stand the rules of securities, money in accounts, and accounts; those of native money and stakes are in
-``native_rules.py``, those of validators and evidence in ``seat_rules.py``. The core executes transfer, lock, release,
-place_offer, take_offer, instruct, affirm and settle in bulk by the same rules (``Branch.execute_plain``); the tests
-hold the two against each other. What changes here changes the protocol.
+The core executes transfer, lock and release in bulk (``Branch.execute_plain``), and tests compare it with these rules.
 """
 
 from __future__ import annotations
@@ -26,35 +11,10 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.elastic import AttestLatencyRule
-from p2pledger.ledger.market.conditions import claims, holders, money, omnibus, permissions
-from p2pledger.ledger.market.features.calendars import rules as calendar_rules
-from p2pledger.ledger.market.features.contracts import margin
-from p2pledger.ledger.market.features.contracts import rules as contract_rules
-from p2pledger.ledger.market.features.corporate_actions import bonds, servicing
-from p2pledger.ledger.market.features.drafts import rules as drafts
-from p2pledger.ledger.market.features.escrow import rules as escrow
-from p2pledger.ledger.market.features.governance import rules as governance_rules
-from p2pledger.ledger.market.features.instruments import listing, mirrors
-from p2pledger.ledger.market.features.links import rules as links
-from p2pledger.ledger.market.features.netting import rules as netting_rules
-from p2pledger.ledger.market.features.offers import rules as offers
-from p2pledger.ledger.market.features.orders import rules as order_rules
-from p2pledger.ledger.market.features.parties import registration
-from p2pledger.ledger.market.features.payments import rules as payments
-from p2pledger.ledger.market.features.recovery import porting
-from p2pledger.ledger.market.features.recovery import rules as recovery
-from p2pledger.ledger.market.features.repo import close_out as repo_close_out
-from p2pledger.ledger.market.features.repo import events as repo_events
-from p2pledger.ledger.market.features.repo import opening as repo_opening
-from p2pledger.ledger.market.features.settlement import instruction_rules
-from p2pledger.ledger.market.features.settlement import settling as settlement
-from p2pledger.ledger.market.features.settlement.credit import rules as credit_rules
-from p2pledger.ledger.market.features.settlement.fails import rules as fail_rules
+from p2pledger.ledger.market.conditions import money, permissions
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, require_in
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.native_rules import PayRule, StakeRule, UnstakeRule
 from p2pledger.ledger.rule import (
     BlockContext,
     Refused,
@@ -63,17 +23,11 @@ from p2pledger.ledger.rule import (
     require_amount,
     require_asset,
 )
-from p2pledger.ledger.rules_in_force import ActivateRulesRule
-from p2pledger.ledger.seat_rules import ReportRule, SetValidatorsRule
 from p2pledger.ledger.tables import Account, Asset, FinalityRow, register_of
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.chain.activation import ActivateRules
-from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.making import replace
 from p2pledger.primitives.names import AssetKind, account_opened, isin_is_valid
 from p2pledger.primitives.reasons import Reason
-
-__all__ = ["RULES"]
 
 _CURRENCY: Final = re.compile(rb"[A-Z]{3}\0{9}")
 
@@ -274,10 +228,6 @@ class SetFinalityRule:
         books.put_finality(operation.asset, FinalityRow(operation.confirmations) if operation.confirmations else None)
 
 
-def _must_sign(books: Books, operation: tx.Operation) -> Iterator[bytes]:
-    return RULES[type(operation)].must_sign(books, operation)
-
-
 RULES: Final[Mapping[type[tx.Operation], Rule[Any]]] = MappingProxyType(
     {
         tx.Transfer: TransferRule(),
@@ -288,45 +238,6 @@ RULES: Final[Mapping[type[tx.Operation], Rule[Any]]] = MappingProxyType(
         tx.Define: DefineRule(),
         tx.Open: OpenRule(),
         tx.SetPolicy: SetPolicyRule(),
-        tx.Pay: PayRule(),
-        tx.Stake: StakeRule(),
-        tx.Unstake: UnstakeRule(),
         tx.SetFinality: SetFinalityRule(),
-        tx.SetValidators: SetValidatorsRule(),
-        tx.Report: ReportRule(),
-        ActivateRules: ActivateRulesRule(),
-        AttestLatency: AttestLatencyRule(),
-        # The market: the rules of each file, in the order of their operations' codes.
-        **governance_rules.RULES,
-        **porting.RULES,
-        **recovery.RULES,
-        **registration.RULES,
-        **omnibus.RULES,
-        **permissions.RULES,
-        **listing.RULES,
-        **holders.RULES,
-        **claims.RULES,
-        **drafts.rules(_must_sign),
-        **instruction_rules.RULES,
-        **settlement.RULES,
-        **fail_rules.RULES,
-        **offers.RULES,
-        **calendar_rules.RULES,
-        **money.RULES,
-        **payments.RULES,
-        **links.RULES,
-        **mirrors.RULES,
-        **order_rules.RULES,
-        **escrow.RULES,
-        **servicing.RULES,
-        **netting_rules.RULES,
-        **contract_rules.RULES,
-        **bonds.RULES,
-        **margin.RULES,
-        **repo_opening.RULES,
-        **repo_events.RULES,
-        **repo_close_out.RULES,
-        **credit_rules.RULES,
     }
 )
-"""The rule of each operation, whatever rules version it came with."""

@@ -1,0 +1,154 @@
+"""The declaration of a feature: everything that block execution, views and reports need to know about it.
+
+Each folder of ``features/`` exports one ``Feature``, and ``catalogue.py`` lists them. No field has a default, so a new
+feature has to decide what it adds to each report. docs/internals/adding-a-feature.md is the guide.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Literal, Protocol, TypeAlias
+
+from p2pledger.ledger.books import Books, Readable, Row
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.ledger.rule import BlockContext, Rule
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.responses.views import Record, TaskLine
+from p2pledger.primitives.schema.forms import Form, Operation
+
+
+class Handler(Protocol):
+    """Runs one scheduled task and returns its cost, in units of one settled leg. It must not refuse."""
+
+    def __call__(self, books: Books, place: BlockContext, reference: bytes, /) -> int: ...
+
+
+class Withdraw(Protocol):
+    """Ends an encumbrance and frees all of its units, so that a regulatory order can take some of them."""
+
+    def __call__(self, books: Books, place: BlockContext, reference: bytes, /) -> None: ...
+
+
+class PassTitle(Protocol):
+    """Records that an amount of the encumbered units now belongs to the target. The caller moves the units."""
+
+    def __call__(self, books: Books, reference: bytes, source: bytes, target: bytes, amount: int, /) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Encumbrancer:
+    """A kind of object that holds units of an account in a bucket, under its 32-byte reference.
+
+    ``name``        the word for it in positions and account statements
+    ``table``       the table of its row
+    ``withdraw``    how a regulatory order ends it; None if it is a prior right, which the order respects
+    ``pass_title``  how it records a new owner of its units; None if its row names no owner
+    ``takers``      the accounts that receive something in exchange for the units; None if there is no exchange
+    ``key``         the key of its row, given the reference
+    """
+
+    name: str
+    bucket: Bucket
+    table: Table
+    withdraw: Withdraw | None = None
+    pass_title: PassTitle | None = None
+    takers: Callable[[Books, bytes], Iterable[bytes]] | None = None
+    key: Callable[[bytes], bytes] = bytes
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """A query over one version of the state. ``respond`` reads the ``arguments`` in order from its ``Fields``.
+
+    ``audience`` states who gets an answer in a closed network. ``respond`` enforces it through ``Reading.scope``.
+    """
+
+    name: str
+    respond: Callable[[Reading, Fields], Record]
+    arguments: Form
+    audience: Tells
+
+
+@dataclass(frozen=True, slots=True)
+class StatusEvents:
+    """Reports changes of a kind of row as events of the ``accounts`` concerned. Account statements name their lines
+    after these events. The row's table needs a ``DealingKind``."""
+
+    row: type[Row]
+    status: Callable[[Any], str]
+    accounts: Callable[[Books, bytes, Any], Iterable[bytes]]
+
+
+@dataclass(frozen=True, slots=True)
+class Receivable:
+    """An entry of the exposure report, in smallest units. ``secured`` is collateral; the other columns are debts."""
+
+    creditor: bytes
+    debtor: bytes
+    asset: bytes
+    column: Literal["trades", "payments", "loans", "overdue", "secured"]
+    amount: int
+
+
+@dataclass(frozen=True, slots=True)
+class CashFlow:
+    """An entry of the cash ladder, in smallest units: positive if received, negative if paid.
+
+    A ``day`` in the past counts as today. The ladder drops flows of securities, and lists those that are not
+    ``is_agreed`` without adding them to the balance.
+    """
+
+    asset: bytes
+    day: int
+    amount: int
+    source: str
+    is_agreed: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class UnknownFlows:
+    """Names an object whose cash flows depend on a value that is not published yet."""
+
+    reference: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class NotApplicable:
+    """States why a feature has nothing to declare in a field."""
+
+    why: str
+
+
+Invariant: TypeAlias = Callable[[Readable], Iterable[object]]
+"""Yields one finding for each inconsistency in a state. It may read every row."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Feature:
+    """One feature of the ledger.
+
+    ``tasks`` and ``cash_ladder`` get the accounts of one party, which the reader is entitled to read. ``exposure``
+    covers all parties, so it must check each entry against ``Reading.scope``.
+    """
+
+    name: str
+    rows: tuple[type[Row], ...]
+    rules: Mapping[type[Operation], Rule[Any]]
+    scheduled_tasks: Mapping[DueKind, Handler]
+    views: tuple[View, ...]
+    invariants: tuple[Invariant, ...]
+    encumbrancers: tuple[Encumbrancer, ...] | NotApplicable
+    tasks: Callable[[Reading, set[bytes]], Iterable[TaskLine]] | NotApplicable
+    statement: tuple[StatusEvents, ...] | NotApplicable
+    exposure: Callable[[Reading], Iterable[Receivable]] | NotApplicable
+    cash_ladder: Callable[[Reading, set[bytes]], Iterable[CashFlow | UnknownFlows]] | NotApplicable
+
+
+def direction(accounts: set[bytes], receiver: bytes, payer: bytes) -> int:
+    """Return 1 for a payment into these accounts, -1 for one out of them, and 0 for any other."""
+    return (receiver in accounts) - (payer in accounts)

@@ -1,0 +1,1 @@
+"""Accounts and assets: transfers, locks, issuance and signing policies."""

@@ -1,0 +1,32 @@
+"""The declaration of the feature accounts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    NotApplicable,
+)
+from p2pledger.ledger.market.features.accounts.rules import RULES
+from p2pledger.ledger.market.holdings.buckets import Encumbrance
+from p2pledger.ledger.queries import check_conservation
+from p2pledger.ledger.tables import Account, Asset, FinalityRow, Holding, Lock, Register, Table
+from p2pledger.primitives.market.buckets import Bucket
+
+_IMMEDIATE: Final = NotApplicable("its operations take effect at once, and leave nothing owed")
+
+ACCOUNTS: Final = Feature(
+    name="accounts",
+    rows=(Account, Asset, Holding, Lock, Encumbrance, Register, FinalityRow),
+    rules=RULES,
+    scheduled_tasks={},
+    views=(),
+    invariants=(check_conservation,),
+    encumbrancers=(Encumbrancer("controller", Bucket.LOCKED, Table.ACCOUNTS),),
+    tasks=_IMMEDIATE,
+    statement=NotApplicable("its movements are listed, and it has no object with a status"),
+    exposure=_IMMEDIATE,
+    cash_ladder=_IMMEDIATE,
+)

@@ -1,0 +1,47 @@
+"""The declaration of the feature contracts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.conditions.published import PublishedValue
+from p2pledger.ledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    NotApplicable,
+    View,
+)
+from p2pledger.ledger.market.features.contracts import margin, reports, rules, views
+from p2pledger.ledger.market.features.contracts.execution import (
+    ContractOf,
+    ContractRow,
+    MarginRow,
+    Pledged,
+    execute_contract,
+)
+from p2pledger.ledger.market.features.contracts.invariants import check_contracts
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.schema.fields import (
+    Account,
+    Reference,
+)
+
+CONTRACTS: Final = Feature(
+    name="contracts",
+    rows=(ContractRow, ContractOf, Pledged, PublishedValue, MarginRow),
+    rules={**rules.RULES, **margin.RULES},
+    scheduled_tasks={DueKind.CONTRACT: execute_contract, DueKind.MARGIN: margin.call_margin},
+    views=(
+        View("contracts", views.contracts, (Account("party"),), Tells.OWN),
+        View("contract", views.contract, (Reference("contract"),), Tells.OWN),
+    ),
+    invariants=(check_contracts,),
+    encumbrancers=(Encumbrancer("contract", Bucket.PLEDGED, Table.CONTRACTS, key=ContractRow.key),),
+    tasks=reports.tasks,
+    statement=NotApplicable("its payments and pledges are listed as movements; the view contract has its status"),
+    exposure=reports.exposure,
+    cash_ladder=reports.cash_flows,
+)

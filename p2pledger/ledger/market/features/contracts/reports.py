@@ -1,0 +1,121 @@
+"""What contracts add to tasks, exposure and the cash ladder."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.contracts.decimals import ONE
+from p2pledger.contracts.moments import DAY
+from p2pledger.contracts.observed import Observed, Unplanned
+from p2pledger.contracts.running import Event, State
+from p2pledger.contracts.terms import Terms
+from p2pledger.contracts.types import contract_of
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import CalendarRow
+from p2pledger.ledger.market.feature import (
+    CashFlow,
+    Receivable,
+    UnknownFlows,
+    direction,
+)
+from p2pledger.ledger.market.features.contracts.execution import (
+    ContractOf,
+    ContractRow,
+    ContractStatus,
+    MarginRow,
+    pledges_of,
+    require_contract,
+)
+from p2pledger.ledger.market.features.contracts.terms import running
+from p2pledger.ledger.market.features.contracts.views import margin_needs, needed_by
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.making import replace
+from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.responses.views import TaskLine
+
+_LOANS: Final = frozenset({"PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "UMP"})
+"""The contract types whose notional is lent. The notional of a swap or an option is not owed."""
+
+
+def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield late payments, margin calls, and the values that contracts wait for."""
+    for item in read.scheduled(DueKind.CONTRACT):
+        yield from _contract_tasks(read, item.reference, accounts)
+    for item in read.scheduled(DueKind.MARGIN):
+        yield from _margin_tasks(read, item.reference, accounts)
+
+
+def _contract_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
+    row = require_contract(read.books, identifier)
+    if row.status is ContractStatus.RUNNING:
+        return
+    needed, what = needed_by(read, row)
+    operation = "transfer" if row.status is ContractStatus.LATE else "publish_value"
+    for account in needed & accounts:
+        yield TaskLine(operation, identifier, account, row.next_ms, what)
+
+
+def _margin_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
+    margin = read.books.row(MarginRow, MarginRow.key(identifier))
+    if margin is not None:
+        needed, what = margin_needs(read, require_contract(read.books, identifier), margin)
+        operation = "publish_value" if margin.untold else "secure_contract"
+        for account in needed & accounts:
+            yield TaskLine(operation, identifier, account, margin.next_ms, what)
+
+
+def exposure(read: Reading) -> Iterator[Receivable]:
+    """Yield the overdue payments, collateral and loan principal of running contracts."""
+    for key, row in read.books.rows(ContractRow):
+        if row.ended_ms or not read.scope.may_read_any((row.terms.by, row.terms.other)):
+            continue
+        for owed in row.owed:
+            yield Receivable(row.other(owed.payer), owed.payer, owed.asset, "overdue", owed.amount)
+        for account, asset, amount in pledges_of(read.books, key[1:33]):
+            yield Receivable(row.other(account), account, asset, "secured", amount)
+        state = State.decode(row.state)
+        try:
+            contract = running(read.books, row.terms, row.exercised, state.time)
+        except InvalidInput:
+            continue  # The ledger dissolves it at its next event.
+        if contract.terms.contractType in _LOANS and state.notional:
+            lender = row.terms.by if contract.sign * state.notional > 0 else row.terms.other
+            currency = contract.terms.currency
+            # A currency of account that is no asset of the ledger has no register, and counts in whole units.
+            asset = asset_id(currency) if "@" in currency else currency.encode()[:12].ljust(12, b"\0")
+            amount = abs(state.notional) * 10 ** read.decimals(asset) // ONE
+            yield Receivable(lender, row.other(lender), asset, "loans", amount)
+
+
+def projected(books: Books, terms: Terms, state: bytes, exercised: int, assumed: Observed) -> list[Event]:
+    """Return the remaining events of a contract, from the side of ``by``. InvalidInput if a value is unknown."""
+    calendars = {row.name: row.is_business_day for _, row in books.rows(CalendarRow)}
+    observed = replace(assumed, events=(Unplanned(exercised, "XD"),) if exercised else ())
+    return contract_of(terms, observed, is_open=calendars.get(terms.calendar)).project(State.decode(state))
+
+
+def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | UnknownFlows]:
+    """Yield the overdue and the projected payments of the running contracts of these accounts."""
+    books = read.books
+    keys = (key for account in accounts for key, _ in books.rows(ContractOf, ContractOf.prefix(account)))
+    for identifier in sorted({key[33:65] for key in keys}):
+        row = require_contract(books, identifier)
+        if row.ended_ms:
+            continue
+        for owed in row.owed:
+            yield CashFlow(
+                owed.asset, 0, direction(accounts, row.other(owed.payer), owed.payer) * owed.amount, "contract"
+            )
+        try:
+            events = projected(books, Terms.decode(row.terms.terms), row.state, row.exercised, Observed())
+            payments = [(asset_id(event.currency), event) for event in events if event.payoff]
+        except InvalidInput:
+            yield UnknownFlows(identifier)
+            continue
+        sign = direction(accounts, row.terms.by, row.terms.other)
+        for asset, event in payments:
+            amount = (event.payoff * 10 ** read.decimals(asset) + ONE // 2) // ONE
+            yield CashFlow(asset, event.time // DAY, sign * amount, "contract")

@@ -1,0 +1,51 @@
+"""The declaration of the feature corporate actions."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.conditions.corporate_actions import (
+    ActionOf,
+    ActionRow,
+    ClaimDays,
+    Entitled,
+    OpenAction,
+    RecordDay,
+)
+from p2pledger.ledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    NotApplicable,
+    View,
+)
+from p2pledger.ledger.market.features.corporate_actions import bonds, reports, servicing, views
+from p2pledger.ledger.market.features.corporate_actions.invariants import check_actions
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.schema.fields import (
+    Account,
+    AssetName,
+)
+
+CORPORATE_ACTIONS: Final = Feature(
+    name="corporate actions",
+    rows=(ActionRow, ActionOf, RecordDay, OpenAction, Entitled, ClaimDays, bonds.BondRow),
+    rules={**servicing.RULES, **bonds.RULES},
+    scheduled_tasks={
+        DueKind.RECORD_HOLDERS: servicing.record_holders,
+        DueKind.PAY_HOLDERS: servicing.pay_holders,
+        DueKind.BOND: bonds.service_bond,
+    },
+    views=(
+        View("actions", views.actions, (AssetName("asset"),), Tells.PUBLIC),
+        View("income", views.income, (Account("party"),), Tells.OWN),
+    ),
+    invariants=(check_actions,),
+    encumbrancers=(Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),),
+    tasks=reports.tasks,
+    statement=NotApplicable("its payments are listed as movements, and its status is public"),
+    exposure=NotApplicable("holding a security is no bilateral exposure; the view income lists what an issuer owes"),
+    cash_ladder=reports.cash_flows,
+)

@@ -1,0 +1,47 @@
+"""What corporate actions add to tasks and the cash ladder."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pledger.ledger.market.feature import (
+    CashFlow,
+)
+from p2pledger.ledger.market.features.contracts.views import untold_text
+from p2pledger.ledger.market.features.corporate_actions.bonds import BondRow
+from p2pledger.ledger.market.features.corporate_actions.views import income_lines, lacking, missing_text, unpaid_actions
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.days import calendar_of
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.views import TaskLine
+
+
+def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the payments that an issuer must fund, and the rates that serviced bonds wait for."""
+    for item in read.scheduled(DueKind.BOND):
+        yield from _bond_tasks(read, item.reference[:16], accounts)
+    yield from _funding_tasks(read, accounts)
+
+
+def _funding_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    for identifier, row in unpaid_actions(read):
+        if row.terms.by in accounts and lacking(read, row):
+            what = f"{row.terms.kind.name.lower()} of {asset_text(row.terms.asset)}: {missing_text(read, row)}"
+            yield TaskLine("fund_action", identifier, row.terms.by, row.pay_ms, what)
+
+
+def _bond_tasks(read: Reading, asset: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
+    row = read.books.row(BondRow, BondRow.key(asset))
+    if row is not None and row.untold:
+        what = f"interest of {asset_text(asset)}: {untold_text(read, row.terms.publishers, row.untold, row.next_ms)}"
+        for account in accounts & {row.terms.by, *row.terms.publishers}:
+            operation = "publish_value" if account in row.terms.publishers else "wait"
+            yield TaskLine(operation, asset, account, row.next_ms, what)
+
+
+def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
+    """Yield the announced income of these accounts."""
+    calendar = calendar_of(read.version)
+    for line in income_lines(read, accounts):
+        yield CashFlow(line.money, calendar.day_of(line.pay_ms), line.amount, "income")

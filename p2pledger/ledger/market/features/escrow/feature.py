@@ -1,0 +1,34 @@
+"""The declaration of the feature escrow."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    NotApplicable,
+    StatusEvents,
+)
+from p2pledger.ledger.market.features.escrow import reports
+from p2pledger.ledger.market.features.escrow.invariants import check_escrows
+from p2pledger.ledger.market.features.escrow.rules import RULES, EscrowRow, expire_escrow, pass_on
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.market.buckets import Bucket
+
+_CONDITIONAL: Final = NotApplicable("nothing is owed until the conditions are met, and the units are set aside")
+
+ESCROW: Final = Feature(
+    name="escrow",
+    rows=(EscrowRow,),
+    rules=RULES,
+    scheduled_tasks={DueKind.ESCROW_EXPIRY: expire_escrow},
+    views=(),
+    invariants=(check_escrows,),
+    encumbrancers=(Encumbrancer("escrow", Bucket.ESCROWED, Table.ESCROWS, pass_title=pass_on),),
+    tasks=reports.tasks,
+    statement=(StatusEvents(EscrowRow, lambda row: row.status.name.lower(), reports.accounts_concerned),),
+    exposure=_CONDITIONAL,
+    cash_ladder=_CONDITIONAL,
+)

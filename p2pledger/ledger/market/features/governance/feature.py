@@ -1,0 +1,56 @@
+"""The declaration of the feature governance."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.conditions.membership import MemberRow, ReaderRow
+from p2pledger.ledger.market.conditions.rulebook import ArticleRow
+from p2pledger.ledger.market.feature import (
+    Feature,
+    NotApplicable,
+    View,
+)
+from p2pledger.ledger.market.features.governance import rows, views
+from p2pledger.ledger.market.features.governance.progress import wake
+from p2pledger.ledger.market.features.governance.rulebook_view import rulebook
+from p2pledger.ledger.market.features.governance.rules import RULES
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.primitives.schema.fields import (
+    Number,
+    Reference,
+)
+
+_NO_UNITS: Final = NotApplicable("a vote moves no units")
+
+GOVERNANCE: Final = Feature(
+    name="governance",
+    rows=(
+        MemberRow,
+        ReaderRow,
+        ArticleRow,
+        rows.VotingRuleRow,
+        rows.OperatorRow,
+        rows.BylawRow,
+        rows.ProposalRow,
+        rows.OptionsRow,
+        rows.NumberRow,
+        rows.PendingRow,
+        rows.TimerRow,
+        rows.HeightRow,
+    ),
+    rules=RULES,
+    scheduled_tasks={DueKind.PROPOSAL: wake},
+    views=(
+        View("proposals", views.proposals, (Number("after"),), Tells.PUBLIC),
+        View("proposal", views.proposal, (Number("number"), Reference("id", optional=True)), Tells.PUBLIC),
+        View("rulebook", rulebook, (), Tells.PUBLIC),
+    ),
+    invariants=(),
+    encumbrancers=_NO_UNITS,
+    tasks=views.vote_tasks,
+    statement=_NO_UNITS,
+    exposure=_NO_UNITS,
+    cash_ladder=_NO_UNITS,
+)

@@ -1,0 +1,37 @@
+"""The declaration of the feature instruments."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.conditions.claims import HolderRules
+from p2pledger.ledger.market.conditions.holders import HolderSum
+from p2pledger.ledger.market.conditions.instruments import Accreditation, InstrumentRow
+from p2pledger.ledger.market.conditions.venues import Venue
+from p2pledger.ledger.market.feature import (
+    Feature,
+    NotApplicable,
+    View,
+)
+from p2pledger.ledger.market.features.instruments import holder_rules, listing, mirrors, reports, views
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.primitives.schema.fields import (
+    AssetName,
+    Switch,
+)
+
+_NO_UNITS: Final = NotApplicable("it describes and restricts assets, and moves no units")
+
+INSTRUMENTS: Final = Feature(
+    name="instruments",
+    rows=(InstrumentRow, Accreditation, Venue, HolderRules, HolderSum, mirrors.Statement),
+    rules={**listing.RULES, **holder_rules.RULES, **mirrors.RULES},
+    scheduled_tasks={},
+    views=(View("breaks", views.breaks, (AssetName("asset", optional=True), Switch("all")), Tells.PUBLIC),),
+    invariants=(),
+    encumbrancers=_NO_UNITS,
+    tasks=reports.tasks,
+    statement=_NO_UNITS,
+    exposure=_NO_UNITS,
+    cash_ladder=_NO_UNITS,
+)

@@ -1,0 +1,28 @@
+"""The declaration of the feature links."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.feature import (
+    Feature,
+    NotApplicable,
+)
+from p2pledger.ledger.market.features.links.rules import RULES, Crossing, Link, check_registers
+from p2pledger.ledger.tables import Flow
+
+_IMMEDIATE: Final = NotApplicable("units cross between registers in one transaction")
+
+LINKS: Final = Feature(
+    name="links",
+    rows=(Link, Crossing, Flow),
+    rules=RULES,
+    scheduled_tasks={},
+    views=(),
+    invariants=(check_registers,),
+    encumbrancers=_IMMEDIATE,
+    tasks=_IMMEDIATE,
+    statement=NotApplicable("a crossing is listed as a departure and an arrival, and has no status"),
+    exposure=_IMMEDIATE,
+    cash_ladder=_IMMEDIATE,
+)

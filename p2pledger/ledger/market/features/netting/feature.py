@@ -1,0 +1,63 @@
+"""The declaration of the feature netting."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.conditions.markets import MarketRow, Member, market_key_of
+from p2pledger.ledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    NotApplicable,
+    View,
+)
+from p2pledger.ledger.market.features.netting import reports, views
+from p2pledger.ledger.market.features.netting.closing import close_cycle, close_out_member, settle_or_net
+from p2pledger.ledger.market.features.netting.cover import Debt
+from p2pledger.ledger.market.features.netting.cycles import Brings, CycleRow, Entry, Gives, Net, Short
+from p2pledger.ledger.market.features.netting.defaults import DefaultRow
+from p2pledger.ledger.market.features.netting.invariants import check_netting
+from p2pledger.ledger.market.features.netting.rules import RULES
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.schema.fields import (
+    Account,
+    Blob,
+    Number,
+    Switch,
+    Text,
+)
+
+_MARKET: Final = Text("market", 1, 16)
+_CYCLE: Final = (_MARKET, Number("cycle", 0, 2**32 - 1))
+
+NETTING: Final = Feature(
+    name="netting",
+    rows=(MarketRow, Member, CycleRow, Net, Entry, Short, Gives, Brings, Debt, DefaultRow),
+    rules=RULES,
+    scheduled_tasks={
+        DueKind.SETTLE: settle_or_net,
+        DueKind.RECYCLE: settle_or_net,
+        DueKind.CYCLE: close_cycle,
+        DueKind.DEFAULT: close_out_member,
+    },
+    views=(
+        View("netting", views.netting, (_MARKET,), Tells.OWN),
+        View(
+            "cycle_nets", views.cycle_nets, (*_CYCLE, Account("party", optional=True), Blob("after", 0, 48)), Tells.OWN
+        ),
+        View("cycle_legs", views.cycle_legs, (*_CYCLE, Switch("removed"), Blob("after", 0, 40)), Tells.OWN),
+        View("losses", views.losses, (_MARKET, Account("member")), Tells.OWN),
+    ),
+    invariants=(check_netting,),
+    encumbrancers=(
+        Encumbrancer("cycle", Bucket.PAID_IN, Table.NETTING, key=market_key_of),
+        Encumbrancer("market", Bucket.PLEDGED, Table.NETTING, key=market_key_of),
+    ),
+    tasks=views.netting_tasks,
+    statement=NotApplicable("its movements are listed, and settlement reports the status of netted instructions"),
+    exposure=reports.exposure,
+    cash_ladder=NotApplicable("the ladder covers instructions, income and contracts"),
+)

@@ -1,0 +1,23 @@
+"""Invariants of netting."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.market.conditions.markets import MarketRow, Member
+from p2pledger.ledger.market.features.netting.cycles import Net, cycle_id
+
+
+def check_netting(state: Readable) -> Iterator[str]:
+    """Check each market's count of members, and that the nets of its newest cycle sum to zero in each asset."""
+    books = Books(state)
+    for _, market in books.rows(MarketRow):
+        if market.members != sum(1 for _ in books.rows(Member, Member.prefix(market.id))):
+            yield f"market {market.name} has miscounted its members"
+        sums = Counter[bytes]()
+        for key, net in books.rows(Net, Net.prefix(cycle_id(market, market.cycle))):
+            sums[key[21:37]] += net.net
+        if any(sums.values()):
+            yield f"the nets of cycle {market.cycle} of {market.name} do not sum to zero"

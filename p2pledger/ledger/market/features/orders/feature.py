@@ -1,0 +1,51 @@
+"""The declaration of the feature orders."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.conditions.orders import OrderOver, OrderRow
+from p2pledger.ledger.market.feature import (
+    Feature,
+    NotApplicable,
+    StatusEvents,
+    View,
+)
+from p2pledger.ledger.market.features.orders import reports, views
+from p2pledger.ledger.market.features.orders.invariants import check_orders
+from p2pledger.ledger.market.features.orders.rules import RULES, expire_order
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.primitives.schema.fields import (
+    Account,
+    Amount,
+    AssetName,
+    OperationCode,
+    Reference,
+)
+
+_EXPLAIN: Final = (
+    Account("who"),
+    OperationCode("operation", 0, 255),
+    AssetName("asset", optional=True),
+    Amount("amount"),
+)
+_NO_DEBT: Final = NotApplicable("an order stops or takes units by itself, and creates no debt")
+
+ORDERS: Final = Feature(
+    name="orders",
+    rows=(OrderRow, OrderOver),
+    rules=RULES,
+    scheduled_tasks={DueKind.ORDER_EXPIRY: expire_order},
+    views=(
+        View("orders", views.orders, (Reference("after", optional=True),), Tells.OWN),
+        View("order_records", views.order_records, (Reference("after", optional=True),), Tells.OWN),
+        View("explain", views.explain, _EXPLAIN, Tells.PUBLIC),
+    ),
+    invariants=(check_orders,),
+    encumbrancers=NotApplicable("frozen units stay in their bucket, and a guard stops their movement"),
+    tasks=_NO_DEBT,
+    statement=(StatusEvents(OrderRow, lambda row: row.status.name.lower(), reports.accounts_concerned),),
+    exposure=_NO_DEBT,
+    cash_ladder=_NO_DEBT,
+)

@@ -1,0 +1,33 @@
+"""The declaration of the feature parties."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.conditions.claims import Claim, Trusted
+from p2pledger.ledger.market.conditions.custody import Beneficiary
+from p2pledger.ledger.market.conditions.lookalikes import Lookalike
+from p2pledger.ledger.market.conditions.parties import Owner, PartyAccount
+from p2pledger.ledger.market.conditions.permissions import Permission
+from p2pledger.ledger.market.feature import (
+    Feature,
+    NotApplicable,
+)
+from p2pledger.ledger.market.features.parties import claims, omnibus, permissions, registration
+from p2pledger.ledger.tables import Party
+
+_NO_UNITS: Final = NotApplicable("it records who parties are and what they may do, and moves no units")
+
+PARTIES: Final = Feature(
+    name="parties",
+    rows=(Party, Owner, PartyAccount, Lookalike, Beneficiary, Permission, Claim, Trusted),
+    rules={**registration.RULES, **omnibus.RULES, **permissions.RULES, **claims.RULES},
+    scheduled_tasks={},
+    views=(),
+    invariants=(),
+    encumbrancers=_NO_UNITS,
+    tasks=NotApplicable("its operations take effect at once"),
+    statement=_NO_UNITS,
+    exposure=_NO_UNITS,
+    cash_ladder=_NO_UNITS,
+)

@@ -1,0 +1,69 @@
+"""The rules that set and drop permissions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.permissions import (
+    drop_permission,
+    is_setter,
+    put_permission,
+    require,
+    require_permission,
+)
+from p2pledger.ledger.rule import BlockContext, Refused, Rule
+from p2pledger.primitives.market.parties import DropPermission, SetPermission
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+
+
+class SetPermissionRule:
+    """Sets a permission, or sets it anew.
+
+    who may     an operator; the depository of the register that is the permission's scope
+    signed by   by
+    needs       a party that exists, a register that exists, where they are named; operations that permissions can
+                concern: transfer, lock, issue, redeem, and those of the market save those that supervise or set
+                permissions; fewer than 256 others; a name that is free or was given by the same
+                party
+    changes     the permission; the flag PERMISSIONED of the assets that it covers, or covered, by a plain operation
+    refuses     unknown_register, not_permitted, unknown_party, bad_permission, already_registered
+    """
+
+    def must_sign(self, books: Books, operation: SetPermission) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: SetPermission, place: BlockContext) -> None:
+        if operation.register and books.register(operation.register) is None:
+            raise Refused(Reason.UNKNOWN_REGISTER)
+        require(books, place, operation.by, operation.code, register=operation.register or None)
+        put_permission(books, place, operation)
+
+
+class DropPermissionRule:
+    """Takes a permission away.
+
+    who may     the party that set it; an operator, unless governance has set it
+    signed by   by
+    needs       a permission of this name
+    changes     the permission goes; the flag PERMISSIONED of the assets that no other one covers
+    refuses     unknown_record, not_permitted, already_registered
+    """
+
+    def must_sign(self, books: Books, operation: DropPermission) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: DropPermission, place: BlockContext) -> None:
+        present = require_permission(books, operation.name)
+        require(books, place, operation.by, operation.code, register=present.register or None)
+        if not is_setter(books, operation.by, present):
+            raise Refused(Reason.ALREADY_REGISTERED, rule=operation.name)
+        drop_permission(books, operation.name)
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {SetPermission: SetPermissionRule(), DropPermission: DropPermissionRule()}
+)

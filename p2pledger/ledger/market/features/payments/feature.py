@@ -1,0 +1,38 @@
+"""The declaration of the feature payments."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.conditions.money import Attestation, Money
+from p2pledger.ledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    NotApplicable,
+    StatusEvents,
+    View,
+)
+from p2pledger.ledger.market.features.payments import money, reports, rules, views
+from p2pledger.ledger.market.features.payments.invariants import check_payments
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.market.buckets import Bucket
+
+PAYMENTS: Final = Feature(
+    name="payments",
+    rows=(Money, Attestation, rules.Payment, rules.Waiting),
+    rules={**money.RULES, **rules.RULES},
+    scheduled_tasks={DueKind.PAYMENT_RETRY: rules.retry_payment},
+    views=(View("money_supply", views.money_supply, (), Tells.PUBLIC),),
+    invariants=(check_payments,),
+    encumbrancers=(Encumbrancer("payment", Bucket.PENDING, Table.PAYMENTS, withdraw=rules.cancel_for_order),),
+    tasks=reports.tasks,
+    statement=(
+        StatusEvents(
+            rules.Payment, lambda row: row.status.name.lower(), lambda books, key, row: (row.payer, row.payee)
+        ),
+    ),
+    exposure=reports.exposure,
+    cash_ladder=NotApplicable("a waiting payment has left the payer's free money, and has no date for the payee"),
+)

@@ -1,0 +1,54 @@
+"""What interbank payments add to tasks and exposure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pledger.ledger.market.conditions.money import Money
+from p2pledger.ledger.market.feature import (
+    Receivable,
+)
+from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus, queue_of
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
+from p2pledger.primitives.responses.views import TaskLine
+
+
+def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the payments that wait for reserves, for the payer and the payer's bank."""
+    for item in read.scheduled(DueKind.PAYMENT_RETRY):
+        yield from _payment_tasks(read, item.reference, accounts)
+
+
+def _payment_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
+    books = read.books
+    row = books.row(Payment, identifier)
+    if row is None or row.status is not PaymentStatus.WAITING:
+        return
+    bank = books.asset(row.source_asset)
+    concerned = sorted(accounts & ({row.payer} if bank is None else {row.payer, bank.issuer}))
+    if not concerned:
+        return
+    what = f"payment {identifier.hex()[:8]} waits for reserves of the payer's bank"
+    money = books.row(Money, row.source_asset)
+    if money is not None:
+        needed = 0
+        for waiting, amount in queue_of(books, row.source_asset):
+            needed += amount
+            if waiting == identifier:
+                break
+        free = books.holding(money.reserve_asset, money.reserve_account).free
+        if free < needed and read.scope.may_read(money.reserve_account, money.reserve_asset):
+            what += f": {lacks_text(short_line(read, money.reserve_account, money.reserve_asset, needed, free))}"
+            what += " for it and those before it" if needed > row.amount else ""
+    for account in concerned:
+        yield TaskLine("release_payment", identifier, account, row.expires_ms, what)
+
+
+def exposure(read: Reading) -> Iterator[Receivable]:
+    """Yield the waiting payments. Their money is set aside, so they are secured."""
+    for _, row in read.books.rows(Payment):
+        if row.status is PaymentStatus.WAITING and read.scope.may_read_any((row.payer, row.payee), row.source_asset):
+            yield Receivable(row.payee, row.payer, row.source_asset, "payments", row.amount)
+            yield Receivable(row.payee, row.payer, row.source_asset, "secured", row.amount)

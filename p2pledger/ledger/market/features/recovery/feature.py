@@ -1,0 +1,34 @@
+"""The declaration of the feature recovery."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.conditions.membership import RecoveredRow
+from p2pledger.ledger.market.feature import (
+    Feature,
+    NotApplicable,
+    View,
+)
+from p2pledger.ledger.market.features.recovery import porting, reports, rules, views
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.primitives.schema.fields import (
+    Account,
+)
+
+_NO_UNITS: Final = NotApplicable("it changes keys and custodians, and a ported holding moves at once")
+
+RECOVERY: Final = Feature(
+    name="recovery",
+    rows=(rules.GuardiansRow, rules.GuardiansChange, rules.RecoveryRow, RecoveredRow),
+    rules={**porting.RULES, **rules.RULES},
+    scheduled_tasks={DueKind.RECOVERY: rules.complete_recovery, DueKind.GUARDIANS: rules.change_guardians},
+    views=(View("recovery", views.recovery, (Account("account"),), Tells.OWN),),
+    invariants=(),
+    encumbrancers=_NO_UNITS,
+    tasks=reports.tasks,
+    statement=_NO_UNITS,
+    exposure=_NO_UNITS,
+    cash_ladder=_NO_UNITS,
+)

@@ -1,0 +1,46 @@
+"""The declaration of the feature repo."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    NotApplicable,
+    View,
+)
+from p2pledger.ledger.market.features.repo import close_out, events, opening, reports, views
+from p2pledger.ledger.market.features.repo.income import collect_debt
+from p2pledger.ledger.market.features.repo.invariants import check_repos
+from p2pledger.ledger.market.features.repo.legs import settle_repo
+from p2pledger.ledger.market.features.repo.margin import value_agreement
+from p2pledger.ledger.market.features.repo.rows import AgreementOf, AgreementRow, DebtRow, RepoRow, RepoUnder
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.schema.fields import (
+    Account,
+    Reference,
+)
+
+REPO: Final = Feature(
+    name="repo",
+    rows=(AgreementRow, RepoRow, DebtRow, AgreementOf, RepoUnder),
+    rules={**opening.RULES, **events.RULES, **close_out.RULES},
+    scheduled_tasks={DueKind.REPO: settle_repo, DueKind.REPO_MARGIN: value_agreement, DueKind.REPO_DEBT: collect_debt},
+    views=(
+        View("repos", views.repos, (Account("party"), Reference("after", optional=True)), Tells.OWN),
+        View("repo", views.repo, (Reference("repo"),), Tells.OWN),
+    ),
+    invariants=(check_repos,),
+    encumbrancers=(
+        Encumbrancer("repo", Bucket.PLEDGED, Table.REPOS, key=RepoRow.key),
+        Encumbrancer("repo margin", Bucket.PLEDGED, Table.REPOS, key=AgreementRow.key),
+    ),
+    tasks=reports.tasks,
+    statement=NotApplicable("its deliveries and pledges are listed as movements; the view repo has its status"),
+    exposure=reports.exposure,
+    cash_ladder=NotApplicable("the ladder covers instructions, income and contracts"),
+)

@@ -1,0 +1,73 @@
+"""The declaration of the feature validators."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.market.feature import (
+    Feature,
+    NotApplicable,
+    View,
+)
+from p2pledger.ledger.market.features.validators.capacity_view import capacity
+from p2pledger.ledger.market.features.validators.elastic import Attested, AttestLatencyRule, DecisionRow, Period
+from p2pledger.ledger.market.features.validators.evidence_view import evidence
+from p2pledger.ledger.market.features.validators.seats import ReportRule, SetValidatorsRule
+from p2pledger.ledger.market.features.validators.staking import PayRule, StakeRule, UnstakeRule
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.ledger.queries import check_native
+from p2pledger.ledger.rules_in_force import ActivateRulesRule, RulesRow
+from p2pledger.ledger.tables import (
+    EvidenceRow,
+    Issued,
+    Native,
+    ParameterRow,
+    Stake,
+    Staked,
+    ValidatorsRow,
+)
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.schema.fields import (
+    Blob,
+)
+
+_NO_UNITS: Final = NotApplicable("native money pays fees and stakes, and is no asset of a register")
+
+VALIDATORS: Final = Feature(
+    name="validators",
+    rows=(
+        ParameterRow,
+        ValidatorsRow,
+        EvidenceRow,
+        RulesRow,
+        Native,
+        Issued,
+        Stake,
+        Staked,
+        Period,
+        Attested,
+        DecisionRow,
+    ),
+    rules={
+        tx.Pay: PayRule(),
+        tx.Stake: StakeRule(),
+        tx.Unstake: UnstakeRule(),
+        tx.SetValidators: SetValidatorsRule(),
+        tx.Report: ReportRule(),
+        ActivateRules: ActivateRulesRule(),
+        AttestLatency: AttestLatencyRule(),
+    },
+    scheduled_tasks={},
+    views=(
+        View("capacity", capacity, (), Tells.PUBLIC),
+        View("evidence", evidence, (Blob("after", 0, 40),), Tells.PUBLIC),
+    ),
+    invariants=(check_native,),
+    encumbrancers=_NO_UNITS,
+    tasks=NotApplicable("nodes attest and report by themselves"),
+    statement=_NO_UNITS,
+    exposure=_NO_UNITS,
+    cash_ladder=_NO_UNITS,
+)
