@@ -3,11 +3,14 @@
 An old path gives the same object as the present one. It is resolved at its first use, so it causes no import cycle.
 
 * ``MODULES`` lists the modules that moved. ``install`` adds the import hook for them.
-* ``NAMES`` lists single names that left a module. That module needs one line::
+* ``NAMES`` lists single names that left a module.
 
-      __getattr__ = moved_names(__name__)
+A module that lost a name, or a package that lost a module, needs one line for access by attribute::
 
-The package itself uses present paths only (``tests/test_moved.py``).
+    __getattr__ = moved_names(__name__)
+
+No new module or package may take an old path: the hook would hide it. The package itself uses present paths only.
+``tests/test_moved.py`` checks all of this.
 """
 
 from __future__ import annotations
@@ -15,7 +18,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
-from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
 from types import MappingProxyType, ModuleType
 from typing import Final
@@ -305,19 +307,26 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
 """module -> {name that it had -> "module:name" where that is now}"""
 
 
-class _MovedModules(MetaPathFinder, Loader):
-    """Answers for the modules of ``MODULES``, with the module at the new path itself and no copy of it."""
+class _MovedModules:
+    """Finder and loader for the old paths. Its base classes are left out, since importlib.abc is slow to import."""
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        if fullname in _DISSOLVED:
-            return ModuleSpec(fullname, None, is_package=True)
-        return ModuleSpec(fullname, self) if fullname in MODULES else None
+        if fullname not in MODULES and fullname not in _DISSOLVED:
+            return None
+        return ModuleSpec(fullname, self, is_package=fullname in _DISSOLVED)  # type: ignore[arg-type]
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Asks for an ordinary empty module."""
 
     def exec_module(self, module: ModuleType) -> None:
-        # Python hands out what stands here when this returns; the empty module that it made is forgotten.
-        sys.modules[module.__name__] = import_module(MODULES[module.__name__])
+        name = module.__name__
+        if name in _DISSOLVED:
+            vars(module)["__getattr__"] = moved_names(name)
+        else:
+            # The import returns this entry, so both paths give one module, and the empty one is dropped.
+            sys.modules[name] = import_module(MODULES[name])
 
 
 def install() -> None:
@@ -328,13 +337,17 @@ def install() -> None:
 
 
 def moved_names(module: str) -> Callable[[str], object]:
-    """The ``__getattr__`` of a module that names have left."""
-    homes = NAMES[module]
+    """Returns the ``__getattr__`` of a module that has lost names, or of a package that has lost modules."""
+    homes = NAMES.get(module, {})
 
     def find(name: str) -> object:
-        if name not in homes:
-            raise AttributeError(f"module {module!r} has no attribute {name!r}")
-        home, _, now_called = homes[name].partition(":")
-        return getattr(import_module(home), now_called)
+        if name in homes:
+            home, _, now_called = homes[name].partition(":")
+            return getattr(import_module(home), now_called)
+        # A package that moved itself is listed under its old path.
+        for package in (module, *(old for old in _BY_PACKAGE if MODULES.get(old) == module)):
+            if (old := f"{package}.{name}") in MODULES or old in _DISSOLVED:
+                return import_module(old)
+        raise AttributeError(f"module {module!r} has no attribute {name!r}")
 
     return find

@@ -1,1 +1,8 @@
 """Sessions, gossip, fetch and sync around a node, without I/O; transport.py alone moves bytes."""
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

@@ -1,1 +1,8 @@
 """What all floors share: errors, the canonical codec, keys, types, messages, parameters and genesis."""
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

@@ -11,3 +11,10 @@ catalogue.py   the list of all features
 agenda.py      runs the scheduled tasks of a block
 overview/      views that span all features
 """
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

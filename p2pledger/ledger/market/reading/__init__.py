@@ -1,1 +1,8 @@
 """The base of all views: the reading context and the reader's entitlements."""
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
