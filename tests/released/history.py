@@ -12,6 +12,8 @@ import pytest
 REPOSITORY = Path(__file__).resolve().parent.parent.parent
 RELEASED = ("8b1b3a8",)
 """Commits whose users are promised that their programs and their data go on."""
+RECORDED = REPOSITORY / "tests" / "released" / "recorded"
+"""One folder for each release that ``tests.released.recorder`` has recorded."""
 QUICK_COMPILER = f"""sh -c 'exec {os.environ.get("CC", "gcc")} "$@" -Og -g0' cc"""
 """Tests ask an earlier core for its answers, not for its speed. These flags come last, so they override its own."""
 

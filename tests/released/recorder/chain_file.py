@@ -1,0 +1,66 @@
+"""The file format of recorded chains: MessagePack, compressed by xz. It imports nothing of any p2pledger version.
+
+Chains are stored whole. Many begin with the same blocks, which cost almost nothing once compressed.
+"""
+
+import lzma
+from pathlib import Path
+from typing import NamedTuple
+
+import msgpack
+
+
+class Block(NamedTuple):
+    """A block, and its result under the released program."""
+
+    header: bytes
+    batches: tuple[bytes, ...]
+    """Signed batches. Execution reads only the signers' keys, so these signatures are stored as zeros."""
+    state_root: bytes
+    receipts_root: bytes
+    receipts: tuple[tuple[int, int, str], ...]
+    """For each transaction: reason code, index of the operation, and name of the refusing rule."""
+    tasks: tuple[int, ...]
+    """The kinds of scheduled tasks that were due before the block and gone after it."""
+    backlog: bool
+    """Whether due tasks were left for the next block."""
+
+
+class Chain(NamedTuple):
+    name: str
+    """The test that first executed its last block."""
+    genesis: bytes
+    blocks: tuple[Block, ...]
+
+
+class Recording(NamedTuple):
+    """Chains, and the release's own lists of what exists (number -> name)."""
+
+    rules_versions: tuple[int, ...]
+    operations: dict[int, str]
+    tasks: dict[int, str]
+    reasons: dict[int, str]
+    chains: tuple[Chain, ...]
+
+    def save(self, path: Path) -> None:
+        path.write_bytes(lzma.compress(msgpack.packb(self), preset=9 | lzma.PRESET_EXTREME))
+
+    @classmethod
+    def load(cls, path: Path) -> "Recording":
+        *lists, chains = msgpack.unpackb(lzma.decompress(path.read_bytes()), use_list=False, strict_map_key=False)
+        chains = (Chain(name, genesis, tuple(map(Block._make, blocks))) for name, genesis, blocks in chains)
+        return cls(*lists, tuple(chains))
+
+
+def operation_codes(block: Block) -> list[list[int]]:
+    """The codes of the operations of each transaction."""
+    transactions = (each for batch in block.batches for each in msgpack.unpackb(batch)[0][-1])
+    return [[operation[0] for operation in body[-1]] for body, _ in transactions]
+
+
+def rules_version(block: Block) -> int:
+    return msgpack.unpackb(block.header)[12]
+
+
+def height(block: Block) -> int:
+    return msgpack.unpackb(block.header)[4]

@@ -1,0 +1,250 @@
+"""Choose the chains to keep from logs of executed blocks: ``python choose.py FOLDER LOG...``, under a release.
+
+The logged blocks form trees, each rooted in a genesis. Every block is executed again with a tracer, which gives its
+*features*: the branches that it takes in ``ledger/`` and ``contracts/``, its operations with their receipts, and its
+scheduled tasks. Chains under the first rules are also executed under the newest, so that both are covered.
+
+A greedy set cover then keeps the paths with the most new features for their cost:
+
+    quick.xz    every feature under some rules version, the newest if possible; the chains that ``QUICK`` names
+    long.xz     every other feature under each rules version; the chains that ``LONG`` names
+
+Cost counts executed lines and bytes, not seconds, so equal logs give equal files.
+"""
+
+import heapq
+import re
+import sys
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import msgpack
+from chain_file import Block, Chain, Recording, operation_codes
+from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.forms import operation_name
+from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.rules import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
+from p2pledger.primitives.transactions import OPERATIONS
+
+import p2pledger
+from p2pledger import core
+from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.queries import rows
+from p2pledger.ledger.tables import Table
+from p2pledger.ledger.transition import execute_block, execute_block_in_python
+from p2pledger.primitives.reasons import Reason
+
+QUICK = re.compile(r"^scenarios: test_quick|^cases: ")
+LONG = re.compile(r"^scenarios: test_long|^cases: ")
+MAX_QUICK_COST = 1_500_000
+"""A path that costs more goes into the long set."""
+MAX_BLOCK_BYTES = 60_000
+"""Larger blocks are load tests. They are dropped, unless ``LONG`` names their test."""
+BLOCK_COST, BYTE_COST = 1_000, 2
+LIMITS = core.Limits(100_000, 65_535, 65_535, 2**24, 2**24)
+PACKAGE = Path(p2pledger.__file__).parent
+TRACED = (f"{PACKAGE}/ledger/", f"{PACKAGE}/contracts/")
+UNTRACED = (f"{PACKAGE}/ledger/books.py", f"{PACKAGE}/ledger/tables.py")
+"""Row access: every block runs through it, and tracing it would take most of the time."""
+BITS: dict[object, int] = {}
+
+
+@dataclass(eq=False)
+class Node:
+    """A genesis or a block. ``features`` is a bit set, and includes the features of all ancestors."""
+
+    name: str
+    genesis: Genesis
+    state: core.Version
+    parent: "Node | None" = None
+    block: Block | None = None
+    cost: int = 0
+    features: int = 0
+    children: dict = field(default_factory=dict)
+
+    def path(self, without=()):
+        node, nodes = self, []
+        while node.parent is not None and node not in without:
+            nodes.append(node)
+            node = node.parent
+        return nodes[::-1]
+
+
+def traced(call):
+    """Return the result of a call, the branches (code, from line, to line) that it took, and the lines it ran."""
+    branches, lines = set(), 0
+
+    def enter(frame, event, argument):
+        code = frame.f_code
+        if not code.co_filename.startswith(TRACED) or code.co_filename in UNTRACED:
+            return None
+        last, place = 0, (code.co_filename, code.co_firstlineno)
+
+        def step(frame, event, argument):
+            nonlocal last, lines
+            line = frame.f_lineno if event == "line" else 0
+            branches.add((place, last, line))
+            last, lines = line, lines + 1
+            return step
+
+        return step
+
+    sys.settrace(enter)
+    try:
+        return call(), branches, lines
+    finally:
+        sys.settrace(None)
+
+
+def without_signatures(batch):
+    content, _ = msgpack.unpackb(batch)
+    for _, signatures in content[-1]:
+        for pair in signatures:
+            pair[1] = bytes(64)
+    blank = msgpack.packb([content, bytes(64)])
+    assert len(blank) == len(batch)
+    return blank
+
+
+def due_keys(state, time_ms):
+    return {key for key, _ in rows(state, Table.DUE) if int.from_bytes(key[:8], "big") <= time_ms}
+
+
+def extend(parent, name, header, batches):
+    """Return the node of a block, which is executed unless it is known."""
+    if (header, batches) in parent.children:
+        return parent.children[header, batches]
+    spec = Chainspec.of(parent.genesis)
+    columns = [core.scan_batch(batch, spec.network_id, LIMITS) for batch in batches]
+    outcome = execute_block(parent.state, columns, header=header, spec=spec)
+    plain, found, lines = traced(lambda: execute_block_in_python(parent.state, columns, header=header, spec=spec))
+    assert (plain.roots, plain.rules) == (outcome.roots, outcome.rules), f"the bulk path differs in {name}"
+    receipts = tuple((one.code, one.operation, outcome.rules.get(at, "")) for at, one in enumerate(outcome.receipts()))
+    before, after = due_keys(parent.state, header.time_ms), due_keys(outcome.version, header.time_ms)
+    tasks = tuple(sorted({key[8] for key in before - after}))
+    block = Block(header.encode(), batches, *outcome.roots, receipts, tasks, bool(before & after))
+
+    found |= {("task", kind) for kind in tasks} | {("engine", spec.engine)}
+    for index, (codes, (reason, _, _)) in enumerate(zip(operation_codes(block), receipts, strict=True)):
+        found.add(("reason", reason))
+        if not reason:
+            found |= {("operation", code, index in outcome.told) for code in codes}
+    features = parent.features
+    for feature in found:
+        for version in (None, header.protocol_version):
+            features |= 1 << BITS.setdefault((feature, version), len(BITS))
+    cost = BLOCK_COST + lines + BYTE_COST * sum(map(len, batches))
+    node = parent.children[header, batches] = Node(name, parent.genesis, outcome.version, parent, block, cost, features)
+    return node
+
+
+def may_follow(header, block):
+    earlier = Header.of(msgpack.unpackb(block.header, use_list=False))
+    return header.time_ms >= earlier.time_ms and header.protocol_version >= earlier.protocol_version
+
+
+def read_logs(paths):
+    """Return all nodes, parents first, and the last node of each test."""
+    nodes, ends = {}, {}
+    for path in paths:
+        known, promoted = {}, {}
+        with path.open("rb") as file:
+            for entry in msgpack.Unpacker(file):
+                if len(entry) == 1:
+                    genesis = Genesis.decode(entry[0])
+                    root = nodes.setdefault(genesis.network_id, Node("genesis", genesis, genesis_state(genesis)))
+                    known[genesis.network_id, root.state.root(), 0] = promoted[root] = root
+                    continue
+                name, network_id, before, encoded, signed, after = entry
+                name = f"{path.stem}: {name.removeprefix('::')}"
+                header = Header.of(msgpack.unpackb(encoded, use_list=False))
+                parent = known.get((network_id, before, header.height - 1))
+                if parent is None or (sum(map(len, signed)) > MAX_BLOCK_BYTES and not LONG.search(name)):
+                    continue  # No chain leads to a state that the test wrote by hand.
+                if parent.block is not None and not may_follow(header, parent.block):
+                    continue
+                batches = tuple(map(without_signatures, signed))
+                node = extend(parent, name, header, batches)
+                assert node.block.state_root == after, f"{name} gave another root when it was logged"
+                known[network_id, after, header.height] = node
+                nodes[node] = node
+                if name not in ends or header.height >= len(ends[name].path()):
+                    ends[name] = node
+                if header.protocol_version == FIRST_RULES and parent in promoted and node not in promoted:
+                    newest = replace(header, protocol_version=NEWEST_RULES)
+                    twin = promoted[node] = extend(
+                        promoted[parent], f"{name}, under rules {NEWEST_RULES}", newest, batches
+                    )
+                    nodes[twin] = twin
+    return [node for node in nodes.values() if node.parent is not None], ends
+
+
+def cover(nodes, wanted, kept, max_cost):
+    """Add paths to ``kept`` until no affordable one has a wanted feature left."""
+    for node in kept:
+        wanted &= ~node.features
+
+    def rating(node):
+        gain = (node.features & wanted).bit_count()
+        cost = gain and sum(each.cost for each in node.path(kept))
+        return -gain / cost if 0 < cost <= max_cost else 0
+
+    queue = [(rating(node), at) for at, node in enumerate(nodes) if node.features & ~node.parent.features & wanted]
+    heapq.heapify(queue)
+    while queue:
+        _, at = heapq.heappop(queue)
+        if not (now := rating(nodes[at])):
+            continue
+        if queue and now > queue[0][0]:
+            heapq.heappush(queue, (now, at))
+        else:
+            kept.update(nodes[at].path(kept))
+            wanted &= ~nodes[at].features
+
+
+def features_of(*versions):
+    return sum(1 << bit for (_, version), bit in BITS.items() if version in versions)
+
+
+def save(path, nodes, kept):
+    parents = {node.parent for node in kept}
+    leaves = [node for node in nodes if node in kept and node not in parents]
+    chains = (Chain(leaf.name, leaf.genesis.encode(), tuple(node.block for node in leaf.path())) for leaf in leaves)
+    Recording(
+        RULES_VERSIONS,
+        {code: operation_name(kind) for code, kind in sorted(OPERATIONS.items())},
+        {int(kind): kind.name.lower() for kind in DueKind},
+        {int(reason): reason.title for reason in Reason if reason.is_of_receipts},
+        tuple(chains),
+    ).save(path)
+    covered = 0
+    for leaf in leaves:
+        covered |= leaf.features
+    print(
+        f"{path.name}: {len(leaves):,} chains, {len(kept):,} blocks, {path.stat().st_size:,} bytes, cost "
+        f"{sum(node.cost for node in kept):,}; {(covered & features_of(None)).bit_count():,} of "
+        f"{features_of(None).bit_count():,} features"
+    )
+
+
+def main(folder, *logs):
+    nodes, ends = read_logs(logs)
+    print(f"{len(nodes):,} blocks of {len(ends):,} tests")
+    quick = set()
+    for name, end in ends.items():
+        if QUICK.search(name) and sum(node.cost for node in end.path()) <= MAX_QUICK_COST:
+            quick.update(end.path())
+    basics = sum(1 << bit for (feature, _), bit in BITS.items() if feature[0] in ("operation", "task", "reason"))
+    cover(nodes, features_of(NEWEST_RULES), quick, MAX_QUICK_COST)
+    cover(nodes, features_of(None), quick, MAX_QUICK_COST)
+    cover(nodes, basics & features_of(None), quick, float("inf"))
+    both = quick | {node for name, end in ends.items() if LONG.search(name) for node in end.path()}
+    cover(nodes, features_of(None, *RULES_VERSIONS), both, float("inf"))
+    save(folder / "quick.xz", nodes, quick)
+    save(folder / "long.xz", nodes, {each for node in both - quick for each in node.path()})
+
+
+if __name__ == "__main__":
+    main(*map(Path, sys.argv[1:]))

@@ -1,0 +1,131 @@
+"""Released rules never change: chains that a release executed give the same receipts and roots today.
+
+A failure here means that a change alters the result of a block under a released rules version. Put the change behind
+the newest rules version. Never record the chains again: networks have stored blocks like these.
+"""
+
+from collections.abc import Iterator
+from functools import cache
+
+import msgpack
+import pytest
+
+from p2pledger import _reference, core
+from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.ledger.transition import Outcome, execute_block, execute_block_in_python
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.genesis import Genesis
+from tests.ledger.small_market import copy_into
+from tests.released.history import RECORDED
+from tests.released.recorder.chain_file import Block, Recording, height, operation_codes, rules_version
+
+RELEASES = sorted(path.parent.name for path in RECORDED.glob("*/quick.xz"))
+LIMITS = core.Limits(100_000, 65_535, 65_535, 2**24, 2**24)
+EXECUTORS = {
+    "compiled": (core, execute_block),
+    "reference": (_reference, execute_block),
+    "python": (core, execute_block_in_python),
+}
+"""Both cores with their bulk paths; and the rules in Python alone, since a bulk path hides them for plain cases."""
+RELEASED_COUNTS = {"e67925b": ((1, 3, 4), 113, 25)}
+"""Release -> its rules versions, and the numbers of its operations and of its kinds of scheduled tasks."""
+
+
+@cache
+def recording_of(release: str, size: str) -> Recording:
+    return Recording.load(RECORDED / release / f"{size}.xz")
+
+
+def differences(recording: Recording, block: Block, outcome: Outcome) -> Iterator[str]:
+    def text(code: int, operation: int, rule: str) -> str:
+        return f"{recording.reasons.get(code, code)} at operation {operation}, rule {rule!r}"
+
+    for index, (expected, receipt) in enumerate(zip(block.receipts, outcome.receipts(), strict=True)):
+        actual = (receipt.code, receipt.operation, outcome.rules.get(index, ""))
+        if actual != expected:
+            names = ", ".join(dict.fromkeys(recording.operations[code] for code in operation_codes(block)[index]))
+            yield f"transaction {index} ({names}): expected {text(*expected)}; got {text(*actual)}"
+    if outcome.receipts_root != block.receipts_root:
+        yield "the receipts root differs"
+    if outcome.state_root != block.state_root:
+        operations = dict.fromkeys(recording.operations[code] for codes in operation_codes(block) for code in codes)
+        tasks = [recording.tasks[kind] for kind in block.tasks]
+        yield f"the state root differs after the scheduled tasks {tasks} and the operations {list(operations)}"
+
+
+def replay(recording: Recording, executor: str) -> list[str]:
+    """Return a description of the first wrong block of each chain. Blocks that chains share are executed once."""
+    implementation, execute = EXECUTORS[executor]
+    trees, failures = {}, []
+    for chain in recording.chains:
+        if chain.genesis not in trees:
+            genesis = Genesis.decode(chain.genesis)
+            trees[chain.genesis] = Chainspec.of(genesis), copy_into(implementation, genesis_state(genesis)), {}
+        spec, state, children = trees[chain.genesis]
+        for block in chain.blocks:
+            if block not in children:
+                where = f"{chain.name}, height {height(block)}, rules version {rules_version(block)}"
+                try:
+                    header = Header.of(msgpack.unpackb(block.header, use_list=False))
+                    batches = [implementation.scan_batch(batch, spec.network_id, LIMITS) for batch in block.batches]
+                    outcome = execute(state, batches, header=header, spec=spec)
+                except Exception as error:
+                    error.add_note(f"in {where}")
+                    raise
+                if found := list(differences(recording, block, outcome)):
+                    failures.append("\n    ".join([where, *found[:4]]))
+                children[block] = None if found else outcome.version, {}
+            state, children = children[block]
+            if state is None:
+                break
+    return failures
+
+
+@pytest.mark.parametrize("executor", EXECUTORS)
+@pytest.mark.parametrize("size", ["quick"])
+@pytest.mark.parametrize("release", RELEASES)
+def test_recorded_chains_replay_to_their_receipts_and_roots(release: str, size: str, executor: str) -> None:
+    if executor == "compiled" and not core.compiled:
+        pytest.skip("the core is not compiled")
+    if failures := replay(recording_of(release, size), executor):
+        pytest.fail("\n".join([f"{len(failures)} blocks differ from {release}:", *failures[:10]]), pytrace=False)
+
+
+@pytest.mark.parametrize("release", sorted({*RELEASES, *RELEASED_COUNTS}))
+def test_the_quick_chains_use_every_operation_and_task(release: str) -> None:
+    recording = recording_of(release, "quick")
+    assert (recording.rules_versions, len(recording.operations), len(recording.tasks)) == RELEASED_COUNTS[release]
+    blocks = {block for chain in recording.chains for block in chain.blocks}
+    succeeded = {
+        code
+        for block in blocks
+        if rules_version(block) == recording.rules_versions[-1]
+        for codes, (reason, _, _) in zip(operation_codes(block), block.receipts, strict=True)
+        if reason == 0
+        for code in codes
+    }
+    tasks = {kind for block in blocks for kind in block.tasks}
+    assert [name for code, name in recording.operations.items() if code not in succeeded] == []
+    assert [name for kind, name in recording.tasks.items() if kind not in tasks] == []
+    assert any(block.backlog and len(block.receipts) > 1 for block in blocks)
+    assert any(len(block.batches) > 1 for block in blocks)
+    assert any({*map(rules_version, chain.blocks)} == {*recording.rules_versions} for chain in recording.chains)
+
+
+@pytest.mark.parametrize("executor", EXECUTORS)
+def test_a_wrong_result_is_reported_with_its_place(executor: str) -> None:
+    recording = recording_of("e67925b", "quick")
+    chain = next(chain for chain in recording.chains if "both_activations" in chain.name)
+    first, second = chain.blocks[:2]
+    for wrong, expected in (
+        ({"receipts": ((1, 0, "a rule"),)}, "transaction 0 (define): expected expired at operation 0, rule 'a rule'"),
+        (
+            {"state_root": bytes(32)},
+            "the state root differs after the scheduled tasks [] and the operations ['define']",
+        ),
+        ({"receipts_root": bytes(32)}, "the receipts root differs"),
+    ):
+        altered = chain._replace(blocks=(first, second._replace(**wrong), *chain.blocks[2:]))
+        [failure] = replay(recording._replace(chains=(altered,)), executor)
+        assert failure.startswith(f"{chain.name}, height 2, rules version 1\n    {expected}")
