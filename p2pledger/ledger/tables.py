@@ -61,7 +61,7 @@ __all__ = [
 
 
 class Table(IntEnum):
-    """The tables in use, each with its number and the width of its keys in bytes; the state has room for 64."""
+    """The 64 tables of the state, each with its number and the width of its keys in bytes."""
 
     key_width: int
 
@@ -128,6 +128,15 @@ class Table(IntEnum):
     CAPACITY = 54, 81
     DRAFTS = 55, 81
     RECOVERY = 56, 81
+    # Empty in all released rules versions. Each holds up to 256 kinds of ``PartRow``.
+    ORDER_BOOKS = 57, 81
+    ISSUER_SERVICES = 58, 81
+    PROGRAMS = 59, 81
+    LEDGER_LINKS = 60, 81
+    NOTES = 61, 81
+    OBLIGATIONS = 62, 81
+    SHARED = 63, 81
+    """For every further feature. Each takes some unused values of ``PartRow.kind``."""
 
 
 KEY_WIDTHS: Final[Mapping[int, int]] = MappingProxyType({table: table.key_width for table in Table})

@@ -69,6 +69,7 @@ _READ_BY_VIEWS: Final = (
     Table.PAYMENTS,
     Table.DRAFTS,
     Table.CROSSINGS,
+    Table.SHARED,
 )
 """Tables that some view reads from end to end: about a microsecond a row, so that a great one keeps no node from its
 work."""

@@ -18,7 +18,7 @@ from p2pledger.ledger.tables import Table
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.responses.views import Record, TaskLine
+from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.forms import Form, Operation
 
 
@@ -63,13 +63,14 @@ class Encumbrancer:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """A query over one version of the state. ``respond`` reads the ``arguments`` in order from its ``Fields``.
+    """A query over one version of the state. ``respond`` reads the ``arguments`` in order from its ``Fields``, and
+    returns a frozen dataclass.
 
     ``audience`` states who gets an answer in a closed network. ``respond`` enforces it through ``Reading.scope``.
     """
 
     name: str
-    respond: Callable[[Reading, Fields], Record]
+    respond: Callable[[Reading, Fields], object]
     arguments: Form
     audience: Tells
 

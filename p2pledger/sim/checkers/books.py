@@ -22,7 +22,7 @@ from p2pledger.sim.evidence import Evidence
 __all__ = ["Books", "History", "Page", "identifier_of", "replay", "unpack"]
 
 LIMIT = 2**64
-LOOKALIKES, OFFERS, TABLES = 22, 34, 57
+LOOKALIKES, OFFERS, TABLES = 22, 34, 64
 ESCROWED, EXPIRY = 3, b"\x03"
 USED, LATE, SELF_TRADE = 51, 55, 57
 NAMED = {LATE: "expiry of the offer"}

@@ -81,11 +81,7 @@ def test_each_row_has_one_feature_and_its_own_keys():
     assert rows - {*declared, Due} == set(), "list each row in Feature.rows"
     assert repeated((row.table, row.kind if issubclass(row, PartRow) else None) for row in declared) == []
     shared = {row.table for row in declared if issubclass(row, PartRow)} - {Table.CREDIT}  # Limits have four kinds.
-    assert [
-        row
-        for row in declared
-        if row.table in shared and not issubclass(row, PartRow) and row.table is not Table.CREDIT
-    ] == []
+    assert all(issubclass(row, PartRow) for row in declared if row.table in shared)
 
 
 @each_feature

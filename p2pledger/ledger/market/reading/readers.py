@@ -342,6 +342,13 @@ TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
         Table.FAILS: Tells.ALL,
         Table.DRAFTS: Tells.ALL,
         Table.RECOVERY: Tells.ALL,
+        Table.ORDER_BOOKS: Tells.ALL,
+        Table.ISSUER_SERVICES: Tells.ALL,
+        Table.PROGRAMS: Tells.ALL,
+        Table.LEDGER_LINKS: Tells.ALL,
+        Table.NOTES: Tells.ALL,
+        Table.OBLIGATIONS: Tells.ALL,
+        Table.SHARED: Tells.ALL,
     }
 )
 """Table -> to whom its rows are told. What stands under ALL is read through views, line by line."""
