@@ -59,5 +59,5 @@ NETTING: Final = Feature(
     tasks=views.netting_tasks,
     statement=NotApplicable("its movements are listed, and settlement reports the status of netted instructions"),
     exposure=reports.exposure,
-    cash_ladder=NotApplicable("the ladder covers instructions, income and contracts"),
+    cash_ladder=reports.cash_flows,
 )

@@ -42,5 +42,5 @@ REPO: Final = Feature(
     tasks=reports.tasks,
     statement=NotApplicable("its deliveries and pledges are listed as movements; the view repo has its status"),
     exposure=reports.exposure,
-    cash_ladder=NotApplicable("the ladder covers instructions, income and contracts"),
+    cash_ladder=reports.cash_flows,
 )

@@ -5,10 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.ledger.market.feature import (
+    CashFlow,
     Receivable,
+    direction,
 )
 from p2pledger.ledger.market.features.repo.cover import pledges_of
-from p2pledger.ledger.market.features.repo.rows import AgreementRow, DebtRow, repos_under
+from p2pledger.ledger.market.features.repo.delivery import Delivery
+from p2pledger.ledger.market.features.repo.legs import step, with_late_days
+from p2pledger.ledger.market.features.repo.rows import (
+    AgreementOf,
+    AgreementRow,
+    DebtRow,
+    calendar_under,
+    debts_under,
+    repos_under,
+)
 from p2pledger.ledger.market.features.repo.views import repo_tasks
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
@@ -41,3 +52,23 @@ def exposure(read: Reading) -> Iterator[Receivable]:
             yield Receivable(
                 debt.payee, debt.payer, debt.money, "overdue" if debt.delay.why else "payments", debt.amount
             )
+
+
+def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
+    """Yield the remaining legs of open repos, and debts. A repo without an end date has no repurchase yet."""
+    books = read.books
+    keys = (key for account in accounts for key, _ in books.rows(AgreementOf, AgreementOf.prefix(account)))
+    for agreement in sorted({key[33:65] for key in keys}):
+        calendar = calendar_under(books, agreement)
+        today = calendar.day_of(read.place.time_ms)
+        for row in repos_under(books, agreement):
+            row = with_late_days(row, today)
+            while row.due_day:
+                day, delivery = calendar.business_day_from(max(row.due_day, today)), Delivery()
+                row = step(read.place, row, day, delivery)[-1]
+                for (asset, account), amount in delivery.owned.items():
+                    if account in accounts:
+                        yield CashFlow(asset, day, amount, "repo")
+        for debt in debts_under(books, agreement):
+            day = 0 if debt.delay.why else calendar.day_of(debt.next_ms)
+            yield CashFlow(debt.money, day, direction(accounts, debt.payee, debt.payer) * debt.amount, "repo")

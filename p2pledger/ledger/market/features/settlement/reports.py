@@ -14,6 +14,7 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.settlement.closures import foreseen
 from p2pledger.ledger.market.features.settlement.credit.views import limit_tasks
+from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Debt, Penalty
 from p2pledger.ledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, price_tasks
 from p2pledger.ledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
 from p2pledger.ledger.market.features.settlement.reasons import Standing, moved_text
@@ -177,7 +178,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield the legs of open instructions, as the party's own side instructed them."""
+    """Yield the legs of open instructions, as the party's own side instructed them, and unpaid penalties."""
     books = read.books
     for item in read.scheduled(*_OPEN):
         row = books.row(InstructionRow, item.reference)
@@ -187,3 +188,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
         for leg in legs_of(books, own):
             amount = direction(accounts, leg.taker, leg.giver) * leg.amount
             yield CashFlow(leg.asset, row.settle_day, amount, "instruction", row.matched is Matched.MATCHED)
+    for _, debt in books.rows(Debt):
+        if (penalty := books.row(Penalty, debt.penalty)) is not None:
+            sign = direction(accounts, penalty.creditor, penalty.debtor)
+            yield CashFlow(penalty.money, 0, sign * (penalty.amount - penalty.paid), "penalty")
