@@ -27,9 +27,10 @@ from p2pledger.api.index import earlier, index_of
 from p2pledger.api.ledger import Ledger, all_decimals
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.history import Moment
-from p2pledger.primitives.responses.views import PositionLine
+from p2pledger.primitives.responses.views import EncumbrancerNames, PositionLine
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.typed_times import read_day
 
@@ -55,7 +56,7 @@ _KEEPERS: Final = {
     "pledged": "contract",
     "committed": "venue position",
 }
-"""For what units lie in a bucket."""
+"""The usual holder of the units in each bucket, for objects whose kind the node cannot tell."""
 _TABLES: Final = """
 CREATE TABLE lines (
     number INTEGER PRIMARY KEY, account BLOB, asset TEXT, bucket TEXT, height INTEGER, time_ms INTEGER, what TEXT,
@@ -68,6 +69,11 @@ INSERT INTO names VALUES (?, ?)
 ON CONFLICT DO UPDATE SET name = CASE name WHEN excluded.name THEN name ELSE '' END
 """
 """A transaction that changes several dealings is called after none."""
+_UNNAMED: Final = """
+SELECT DISTINCT dealing FROM lines LEFT JOIN names USING (dealing)
+WHERE name IS NULL AND bucket = ? AND otherwise = ? || ' ' || substr(dealing, 1, 8)
+"""
+_MAX_REFERENCES: Final = 1_000
 _LINES: Final = """
 SELECT account, asset, bucket, height, time_ms, what, coalesce(name, otherwise), counterparty, amount, id
 FROM lines LEFT JOIN names USING (dealing) ORDER BY account, asset, number
@@ -183,6 +189,7 @@ async def account_statement(
         for account in accounts:
             with closing(ledger.events(account.hex(), asset=only, after=lowest, until=highest)) as events:
                 await _gather(events, account, asset, spans, called, file, moved)
+        await _name_encumbrances(client, file)
         before, after = await _held(client, accounts, asset, openings), await _held(client, accounts, asset, closings)
         balances, decimals = [], await all_decimals(client)  # An asset may be younger than ``names``.
         for place in sorted({*before, *moved, *after}):
@@ -249,6 +256,24 @@ async def _gather(
                 words = _what(event), dealing, _kept_for(event, called), other if event.change else ""
                 file.execute(_ADD_LINE, (*place, *when, *words, str(amount), transaction))
                 moved[place] += amount
+
+
+async def _name_encumbrances(client: Client, file: sqlite3.Connection) -> None:
+    """Ask the node for the kind of object behind each encumbrance that so far has only the usual word of its bucket."""
+    for bucket, usual in _KEEPERS.items():
+        unnamed = [reference for (reference,) in file.execute(_UNNAMED, (bucket, usual))]
+        for start in range(0, len(unnamed), _MAX_REFERENCES):
+            page = unnamed[start : start + _MAX_REFERENCES]
+            asked = int(Bucket[bucket.upper()]), tuple(map(bytes.fromhex, page))
+            try:
+                names = (await client.view(EncumbrancerNames, "encumbrancers", *asked)).statement.names
+            except RequestFailed as refusal:
+                if refusal.code != "unknown_view":  # Nodes of earlier releases lack the view.
+                    raise
+                return
+            for reference, name in zip(page, names, strict=False):
+                if not usual.startswith(name):
+                    file.execute(_ADD_NAME, (reference, f"{name} {reference[:8]}"))
 
 
 def _what(event: Moved) -> str:

@@ -71,6 +71,8 @@ def test_repos_are_loans_with_their_collateral(cluster: Cluster, market: Market,
         ("broker-5", BOND, "0", "10"),
         ("broker-5", CASH, "2940.00", "0.00"),
     ]
+    statement = market.run("statement", "broker-5", "--from", market.day(-1), "--asset", BOND, "--json").values
+    assert [line["reference"].split()[0] for line in statement["movements"] if line["bucket"] == "pledged"] == ["repo"]
     assert "'record': 'repo'" in str(market.lines("audit", "trail", "broker-5", "--proof", tmp_path / "p"))
 
 

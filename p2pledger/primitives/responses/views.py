@@ -689,6 +689,13 @@ class Signers:
 
 
 @dataclass(frozen=True, slots=True)
+class EncumbrancerNames:
+    """For each reference, the kind of object that it names, such as ``repo``; empty if the state has none."""
+
+    names: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class KeeperLine:
     account: bytes
     name: str

@@ -197,6 +197,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "income": (ALICE,),
         "repos": (ALICE, b""),
         "repo": (repo.id,),
+        "encumbrancers": (6, (repo.id, loan.id)),
         "contracts": (ALICE,),
         "contract": (loan.id,),
         "venue_report": (ALICE, b"", 100),
