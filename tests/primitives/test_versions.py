@@ -2,12 +2,14 @@
 
 import ast
 import re
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
 import p2pledger
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.chain.transactions import Operation, Transfer, _by_code
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 
 PACKAGE = Path(p2pledger.__file__).parent
@@ -65,3 +67,26 @@ def test_a_gate_applies_from_its_version_on():
     expected = [False, False, True, True]
     assert [Gate.STRICT_LEI.applies(version) for version in (1, 3, 4, 5)] == expected
     assert [BlockContext(1, 0, None, version).has(Gate.STRICT_LEI) for version in (1, 3, 4, 5)] == expected
+
+
+def operation(**attributes):
+    return dataclass(frozen=True, slots=True)(type("Made", (Operation,), {"__annotations__": {"n": int}, **attributes}))
+
+
+@pytest.mark.parametrize(
+    ("attributes", "error"),
+    [
+        ({"code": 255}, "must state its rules_version"),
+        ({"code": 255, "rules_version": 2}, "must state its rules_version"),
+        ({"code": 1, "rules_version": 5}, "a code of its own"),
+        ({"code": 256, "rules_version": 5}, "a code of its own"),
+    ],
+)
+def test_a_listed_operation_states_its_version_and_has_its_own_code(attributes, error):
+    with pytest.raises(TypeError, match=error):
+        _by_code([Transfer, operation(**attributes)])
+
+
+def test_an_operation_outside_the_ledger_needs_no_version():
+    made = operation(code=200)(7)
+    assert (made.values(), made.needed_rules()) == ((200, 7), 1)

@@ -12,6 +12,7 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import RULES_VERSIONS
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
@@ -49,6 +50,8 @@ __all__ = [
     "read_operation",
 ]
 
+_MAX_CODE: Final = 255
+"""Object identifiers and the table of work charges give a code one byte."""
 _MAX_SEATS: Final = 1_024
 _MAX_STATEMENT: Final = 1_024
 
@@ -58,6 +61,7 @@ class Transfer(Operation):
     """Moves free holdings. Signed by ``source``."""
 
     code: ClassVar[int] = 1
+    rules_version: ClassVar[int] = 1
     source: Account
     target: Account
     asset: AssetName
@@ -69,6 +73,7 @@ class Lock(Operation):
     """Puts free holdings under a controller. Signed by ``account``."""
 
     code: ClassVar[int] = 2
+    rules_version: ClassVar[int] = 1
     account: Account
     asset: AssetName
     amount: Amount
@@ -80,6 +85,7 @@ class Release(Operation):
     """Gives locked holdings back to their owner. Signed by ``controller``."""
 
     code: ClassVar[int] = 3
+    rules_version: ClassVar[int] = 1
     account: Account
     asset: AssetName
     amount: Amount
@@ -91,6 +97,7 @@ class Issue(Operation):
     """Creates units. Signed by the asset's issuer."""
 
     code: ClassVar[int] = 4
+    rules_version: ClassVar[int] = 1
     asset: AssetName
     target: Account
     amount: Amount
@@ -101,6 +108,7 @@ class Redeem(Operation):
     """Destroys free units. Signed by ``source`` and by the asset's issuer."""
 
     code: ClassVar[int] = 5
+    rules_version: ClassVar[int] = 1
     asset: AssetName
     source: Account
     amount: Amount
@@ -111,6 +119,7 @@ class Define(Operation):
     """Makes an asset known. Signed by the depository that keeps the register, and by the issuer."""
 
     code: ClassVar[int] = 6
+    rules_version: ClassVar[int] = 1
     asset: AssetName
     kind: Annotated[int, fields.Choice("kind", AssetKind)]
     decimals: Annotated[int, within(0, 18)]
@@ -123,6 +132,7 @@ class Open(Operation):
     """Opens an account under a policy. Signed by ``opener``."""
 
     code: ClassVar[int] = 7
+    rules_version: ClassVar[int] = 1
     opener: Account
     salt: Salt
     policy: Policy
@@ -133,6 +143,7 @@ class SetPolicy(Operation):
     """Replaces an account's policy by its next version. Signed by ``account`` under the present one."""
 
     code: ClassVar[int] = 8
+    rules_version: ClassVar[int] = 1
     account: Account
     policy: Policy
 
@@ -142,6 +153,7 @@ class Pay(Operation):
     """Moves native money. Signed by ``source``."""
 
     code: ClassVar[int] = 9
+    rules_version: ClassVar[int] = 1
     source: Account
     target: Account
     amount: int
@@ -152,6 +164,7 @@ class Stake(Operation):
     """Puts native money behind a producer's (pos) or delegate's (dpos) public key. Signed by ``account``."""
 
     code: ClassVar[int] = 10
+    rules_version: ClassVar[int] = 1
     account: Account
     amount: int
     salt: Salt
@@ -168,6 +181,7 @@ class Unstake(Operation):
     """Takes a whole stake back. Signed by ``account``, whose stake it must be."""
 
     code: ClassVar[int] = 11
+    rules_version: ClassVar[int] = 1
     account: Account
     stake: Reference
 
@@ -177,6 +191,7 @@ class SetFinality(Operation):
     """Says after how many blocks holders of the asset rely on one; 0: when the engine says so. Signed by its issuer."""
 
     code: ClassVar[int] = 12
+    rules_version: ClassVar[int] = 1
     asset: AssetName
     confirmations: int
 
@@ -190,6 +205,7 @@ class SetValidators(Operation):
     ``approval_message``), ascending by key; whoever pays the fee may hand it in."""
 
     code: ClassVar[int] = 13
+    rules_version: ClassVar[int] = 1
     epoch: int
     seats: Annotated[tuple[_Seat, ...], within(1, _MAX_SEATS), ASCENDING]
     approvals: Annotated[tuple[Approval, ...], within(1, _MAX_SEATS), ASCENDING]
@@ -215,6 +231,7 @@ class Report(Operation):
     """Two statements (``evidence.py``) by which one key contradicts itself. Whoever pays hands them in."""
 
     code: ClassVar[int] = 14
+    rules_version: ClassVar[int] = 1
     first: Annotated[bytes, within(1, _MAX_STATEMENT)]
     second: Annotated[bytes, within(1, _MAX_STATEMENT)]
 
@@ -238,7 +255,21 @@ _KINDS: Final[tuple[type[Operation], ...]] = (
     AttestLatency,
     *MARKET_OPERATIONS,
 )
-OPERATIONS: Final[dict[int, type[Operation]]] = {kind.code: kind for kind in _KINDS}
+
+
+def _by_code(kinds: Iterable[type[Operation]]) -> dict[int, type[Operation]]:
+    """Index the ledger's operations. TypeError for one whose code or rules version is missing or impossible."""
+    listed: dict[int, type[Operation]] = {}
+    for kind in kinds:
+        if vars(kind).get("rules_version") not in RULES_VERSIONS:
+            raise TypeError(f"operation {kind.__name__} must state its rules_version, one of {RULES_VERSIONS}")
+        if kind.code in listed or not 1 <= kind.code <= _MAX_CODE:
+            raise TypeError(f"operation {kind.__name__} needs a code of its own, from 1 to {_MAX_CODE}")
+        listed[kind.code] = kind
+    return listed
+
+
+OPERATIONS: Final[dict[int, type[Operation]]] = _by_code(_KINDS)
 """By code. Codes between them that no operation has are as unknown as those above."""
 
 

@@ -73,6 +73,7 @@ class SetCalendar(Operation):
     """Makes a calendar or replaces it whole; what is locked keeps the days and times that were judged."""
 
     code: ClassVar[int] = 60
+    rules_version: ClassVar[int] = 1
     by: Account
     name: _CalendarName
     utc_offset: UtcOffset

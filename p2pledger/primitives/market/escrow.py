@@ -30,6 +30,7 @@ class OpenEscrow(Operation):
     """
 
     code: ClassVar[int] = 82
+    rules_version: ClassVar[int] = 1
     account: Account
     salt: Salt
     asset: AssetName
@@ -54,6 +55,7 @@ class FulfilEscrow(Operation):
     """Shows that the conditions of an escrow are met; the units go to the beneficiary."""
 
     code: ClassVar[int] = 83
+    rules_version: ClassVar[int] = 1
     escrow: Reference
     signers: Annotated[tuple[_Signer, ...], within(0, _MOST_SIGNERS), ASCENDING] = ()
     """Those of the escrow's signers who sign this."""
@@ -65,6 +67,7 @@ class ReturnEscrow(Operation):
     """Gives the units of an escrow back before it expires: the beneficiary renounces."""
 
     code: ClassVar[int] = 84
+    rules_version: ClassVar[int] = 1
     escrow: Reference
     by: Account
     """The beneficiary."""

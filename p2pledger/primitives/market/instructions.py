@@ -79,6 +79,7 @@ class Instruct(Operation):
     """Enters a settlement instruction, with all of its legs or the first of them."""
 
     code: ClassVar[int] = 50
+    rules_version: ClassVar[int] = 1
     by: Account
     salt: Salt
     origin: Origin
@@ -110,6 +111,7 @@ class AddLegs(Operation):
     """Adds the next legs to an instruction whose legs are not all there."""
 
     code: ClassVar[int] = 51
+    rules_version: ClassVar[int] = 1
     instruction: Reference
     by: Account
     first: Annotated[int, within(0, MOST_LEGS)]
@@ -122,6 +124,7 @@ class Affirm(Operation):
     """Agrees, for one account, to all legs of an instruction."""
 
     code: ClassVar[int] = 52
+    rules_version: ClassVar[int] = 1
     instruction: Reference
     account: Account
     legs: Digest
@@ -133,6 +136,7 @@ class SetHold(Operation):
     """Holds an instruction back, or lets it go on."""
 
     code: ClassVar[int] = 53
+    rules_version: ClassVar[int] = 1
     instruction: Reference
     party: Account
     on: bool
@@ -143,6 +147,7 @@ class Cancel(Operation):
     """Cancels an instruction, or agrees to its cancellation."""
 
     code: ClassVar[int] = 54
+    rules_version: ClassVar[int] = 1
     instruction: Reference
     by: Account
 
@@ -152,6 +157,7 @@ class LockInstruction(Operation):
     """Judges an instruction and reserves everything that it moves: from here on it is irrevocable."""
 
     code: ClassVar[int] = 55
+    rules_version: ClassVar[int] = 1
     instruction: Reference
     by: Account
 
@@ -161,6 +167,7 @@ class Settle(Operation):
     """Settles an instruction, all legs or none; locks it first where it is not locked."""
 
     code: ClassVar[int] = 56
+    rules_version: ClassVar[int] = 1
     instruction: Reference
     by: Account
 
@@ -170,6 +177,7 @@ class AuthoriseVenue(Operation):
     """Lets a venue's instructions move what an account holds without its affirming each of them, or ends that."""
 
     code: ClassVar[int] = 61
+    rules_version: ClassVar[int] = 1
     account: Account
     venue: Account
     on: bool

@@ -79,6 +79,7 @@ class Describe(Operation):
     """
 
     code: ClassVar[int] = 37
+    rules_version: ClassVar[int] = 1
     by: Account
     asset: AssetName
     nature: Nature
@@ -98,6 +99,7 @@ class SetStatus(Operation):
     """Activates an instrument whose issuer is accredited, or suspends it. Signed by ``by``, its depository."""
 
     code: ClassVar[int] = 38
+    rules_version: ClassVar[int] = 1
     by: Account
     asset: AssetName
     status: InstrumentStatus
@@ -108,6 +110,7 @@ class Accredit(Operation):
     """Accredits an issuer up to a moment; one that has passed ends it. Signed by ``by``."""
 
     code: ClassVar[int] = 39
+    rules_version: ClassVar[int] = 1
     by: Account
     issuer: Account
     until_ms: TimeMs
@@ -118,6 +121,7 @@ class SetVenue(Operation):
     """Switches a venue on or off for an asset. Signed by ``by``, the asset's depository."""
 
     code: ClassVar[int] = 40
+    rules_version: ClassVar[int] = 1
     by: Account
     asset: AssetName
     venue: Account
@@ -134,6 +138,7 @@ class SetHolderRules(Operation):
     """
 
     code: ClassVar[int] = 41
+    rules_version: ClassVar[int] = 1
     by: Account
     asset: AssetName
     required: Annotated[tuple[Topic, ...], within(0, 8), ASCENDING] = ()

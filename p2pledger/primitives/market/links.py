@@ -35,6 +35,7 @@ class AgreeLink(Operation):
     """
 
     code: ClassVar[int] = 72
+    rules_version: ClassVar[int] = 1
     source: RegisterCode
     target: RegisterCode
     instrument: Instrument
@@ -47,6 +48,7 @@ class EndLink(Operation):
     """Ends a link for new crossings. Signed by ``depository``, either of the two."""
 
     code: ClassVar[int] = 73
+    rules_version: ClassVar[int] = 1
     depository: Account
     source: RegisterCode
     target: RegisterCode
@@ -58,6 +60,7 @@ class Cross(Operation):
     """Moves free units of an account to another register under a standing link. Signed by ``account``."""
 
     code: ClassVar[int] = 74
+    rules_version: ClassVar[int] = 1
     account: Account
     asset: AssetName
     register: RegisterCode
@@ -80,6 +83,7 @@ class Reconcile(Operation):
     """States what the register behind a mirror held at the end of a day. Signed by the mirror's depository."""
 
     code: ClassVar[int] = 75
+    rules_version: ClassVar[int] = 1
     asset: AssetName
     day: Day
     total: Amount

@@ -46,6 +46,7 @@ class AuthoriseMoney(Operation):
     """
 
     code: ClassVar[int] = 65
+    rules_version: ClassVar[int] = 1
     central_bank: Account
     asset: AssetName
     kind: MoneyKind
@@ -60,6 +61,7 @@ class Attest(Operation):
     """States the deposits that stand behind a bank's money at a moment. Signed by the money's attestor."""
 
     code: ClassVar[int] = 66
+    rules_version: ClassVar[int] = 1
     asset: AssetName
     value: Amount
     as_of_ms: TimeMs
@@ -75,6 +77,7 @@ class PayAcross(Operation):
     """
 
     code: ClassVar[int] = 67
+    rules_version: ClassVar[int] = 1
     payer: Account
     payee: Account
     source_asset: AssetName
@@ -95,6 +98,7 @@ class ReleasePayment(Operation):
     """Tries a waiting payment now. Signed by ``account``: its payer, or the payer's bank."""
 
     code: ClassVar[int] = 68
+    rules_version: ClassVar[int] = 1
     account: Account
     payment: Reference
 
@@ -104,6 +108,7 @@ class CancelPayment(Operation):
     """Returns a waiting payment to its payer. Signed by ``account``: the payer, or the payer's bank."""
 
     code: ClassVar[int] = 69
+    rules_version: ClassVar[int] = 1
     account: Account
     payment: Reference
 
@@ -121,6 +126,7 @@ class Quarantine(Operation):
     """Stops every new use of a failed bank's money, or lifts that. Signed by ``authority``."""
 
     code: ClassVar[int] = 70
+    rules_version: ClassVar[int] = 1
     authority: Account
     asset: AssetName
     on: bool
@@ -134,6 +140,7 @@ class SetPaymentPolicy(Operation):
     """Whether in a currency only authorised money may be paid with. Signed by its central bank."""
 
     code: ClassVar[int] = 71
+    rules_version: ClassVar[int] = 1
     central_bank: Account
     currency: Annotated[str, within(3, 3)]
     on: bool

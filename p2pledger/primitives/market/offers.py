@@ -18,6 +18,7 @@ class PlaceOffer(Operation):
     """Offers lots of one asset for another; all that is given is set aside at once."""
 
     code: ClassVar[int] = 57
+    rules_version: ClassVar[int] = 1
     by: Account
     salt: Salt
     gives: AssetName
@@ -43,6 +44,7 @@ class TakeOffer(Operation):
     """Takes lots of an offer: both sides change hands at once, or neither."""
 
     code: ClassVar[int] = 58
+    rules_version: ClassVar[int] = 1
     offer: Reference
     by: Account
     lots: Annotated[int, within(1, U64_MAX)]
@@ -53,6 +55,7 @@ class WithdrawOffer(Operation):
     """Takes back what of an offer nobody has taken."""
 
     code: ClassVar[int] = 59
+    rules_version: ClassVar[int] = 1
     offer: Reference
     by: Account
 

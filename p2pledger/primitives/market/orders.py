@@ -45,6 +45,7 @@ class Order(Operation):
     """
 
     code: ClassVar[int] = 80
+    rules_version: ClassVar[int] = 1
     authority: Account
     approver: Account
     """Another regulator, who signs as well."""
@@ -78,6 +79,7 @@ class Appeal(Operation):
     """Appeals against an order. It is recorded; whether the order is lifted is for its authorities to say."""
 
     code: ClassVar[int] = 81
+    rules_version: ClassVar[int] = 1
     order: Reference
     party: Account
     """The party, or the account, that the order concerns."""

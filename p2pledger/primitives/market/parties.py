@@ -140,6 +140,7 @@ class RegisterParty(Operation):
     """
 
     code: ClassVar[int] = 32
+    rules_version: ClassVar[int] = 1
     sponsor: Account
     party: Account
     name: Annotated[str, within(1, 200), beyond(64, 4)]
@@ -157,6 +158,7 @@ class RegisterAccount(Operation):
     """
 
     code: ClassVar[int] = 33
+    rules_version: ClassVar[int] = 1
     account: Account
     owner: Account
     custodian: Account
@@ -173,6 +175,7 @@ class Allocate(Operation):
     """
 
     code: ClassVar[int] = 34
+    rules_version: ClassVar[int] = 1
     account: Account
     source: Annotated[Account, OPTIONAL]
     target: Annotated[Account, OPTIONAL]
@@ -190,6 +193,7 @@ class SetPermission(Operation):
     """
 
     code: ClassVar[int] = 35
+    rules_version: ClassVar[int] = 1
     by: Account
     name: Annotated[str, within(1, 32)]
     effect: Effect
@@ -208,6 +212,7 @@ class DropPermission(Operation):
     """Takes a permission away. Signed by ``by``, who set it, or by an operator."""
 
     code: ClassVar[int] = 36
+    rules_version: ClassVar[int] = 1
     by: Account
     name: Annotated[str, within(1, 32)]
 
@@ -217,6 +222,7 @@ class TrustIssuer(Operation):
     """Says whose claims about a topic count, or no longer. Signed by ``by``."""
 
     code: ClassVar[int] = 42
+    rules_version: ClassVar[int] = 1
     by: Account
     topic: Topic
     issuer: Account
@@ -228,6 +234,7 @@ class IssueClaim(Operation):
     """States something about a party, or states it anew. Signed by ``issuer``."""
 
     code: ClassVar[int] = 43
+    rules_version: ClassVar[int] = 1
     issuer: Account
     subject: Account
     topic: Topic
@@ -240,6 +247,7 @@ class RevokeClaim(Operation):
     """Takes a claim back. Signed by ``issuer``, who made it."""
 
     code: ClassVar[int] = 44
+    rules_version: ClassVar[int] = 1
     issuer: Account
     subject: Account
     topic: Topic
