@@ -52,7 +52,7 @@ PAYMENT = Transfer(ALICE, BOB, BOND, 1)
 
 @pytest.fixture
 def world() -> World:
-    made = World(replace(genesis(), money=(Money(account("csdc"), 1_000), Money(ALICE, 50))), rules_version=4)
+    made = World(replace(genesis(), money=(Money(account("csdc"), 1_000), Money(ALICE, 50))))
     made.do(Define(BOND, AssetKind.SECURITY, 0, account("issuer"), "Bond"), "csdc", "issuer")
     made.do(Issue(BOND, ALICE, 100_000), "issuer")
     return made
@@ -120,7 +120,7 @@ def test_a_fee_needs_voters_who_can_pay_both_by_seats_and_by_weight(rich: tuple[
     seats = tuple(Validator(key(name).public_key, weight, name) for name, weight in weights.items())
     money = tuple(Money(account(name), 100) for name in rich)
     with pytest.raises(Refused, match="too few voters"):
-        change(World(replace(genesis(), validators=seats, money=money), rules_version=4), least_fee=1)
+        change(World(replace(genesis(), validators=seats, money=money)), least_fee=1)
 
 
 def test_a_voted_fee_is_charged_but_not_for_attestations(world: World) -> None:

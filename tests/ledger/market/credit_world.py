@@ -30,7 +30,7 @@ ALICE, BOB, CAROL, BROKER, SSE, SZSE = map(account, ("alice", "bob", "carol", "b
 @cache
 def _founded() -> World:
     venue = Member("szse", Policy.of(key("szse").public_key), ("venue",))
-    world = World(replace(genesis(), members=(*genesis().members, venue)), rules_version=4)
+    world = World(replace(genesis(), members=(*genesis().members, venue)))
     securities = [Define(asset, AssetKind.SECURITY, 0, account("issuer"), "Security") for asset in (BOND, SHARE)]
     world.do([*securities, Define(CASH, AssetKind.MONEY, 2, account("icbc"), "Yuan")], "csdc", "issuer", "icbc")
     for holder in (ALICE, BOB, CAROL):

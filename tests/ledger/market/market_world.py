@@ -31,12 +31,12 @@ from p2pledger.ledger.report import movements, told
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Holding, Table
 from p2pledger.ledger.transition import Outcome, execute_block, execute_block_in_python, simulate
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.money import Attest, AuthoriseMoney, MoneyKind
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import AssetKind, account_named, account_opened, asset_id
@@ -134,7 +134,7 @@ class World:
     """whether the books are added up after each block"""
     due_may_refuse: bool = False
     """handlers of due work never refuse, and each block is held against that"""
-    rules_version: int = FIRST_RULES
+    rules_version: int = NEWEST_RULES
     witnessed: bool = True
     """whether each block is executed a second time, in Python"""
 
@@ -285,7 +285,7 @@ def in_bulk(world: World, operation: Operation | Sequence[Operation], *signers: 
     return not outcome.told
 
 
-def founded(*, rules_version: int = FIRST_RULES, start_ms: int = START_MS, **parameters: int) -> World:
+def founded(*, rules_version: int = NEWEST_RULES, start_ms: int = START_MS, **parameters: int) -> World:
     """A world with a bond in two registers, a share and three kinds of money, and something in people's hands."""
     return copy(_founded(rules_version, start_ms, **parameters))
 

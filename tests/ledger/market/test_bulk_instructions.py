@@ -18,6 +18,7 @@ from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Iso
 from p2pledger.ledger.market.holdings.movement import MovedInBulk, Movement
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Issue, Operation, Transfer
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay, Lateness, OffsetChange, SetCalendar
 from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Instruct, Leg, Origin, SetHold, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
@@ -42,7 +43,7 @@ pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core le
 
 @pytest.fixture
 def world() -> World:
-    return founded(rules_version=4)
+    return founded()
 
 
 def answer(theirs: Instruct, **changes: object) -> Instruct:
@@ -329,7 +330,9 @@ class Trades:
 
     def __init__(self, seed: int) -> None:
         self.dice = dice = random.Random(seed)
-        self.world = world = founded(rules_version=dice.choice((1, 4)), due_per_block=dice.choice((3, 40)))
+        self.world = world = founded(
+            rules_version=dice.choice((1, 4, NEWEST_RULES)), due_per_block=dice.choice((3, 40))
+        )
         world.checked = False  # that takes longer than all else
         self.entered: list[Instruct] = []
         self.decided = self.left = self.settled = self.asked = 0
@@ -351,7 +354,7 @@ class Trades:
             rule = SetPermission(account("csdc"), "few", Effect.DENY, RoleNumber.ANYBODY, b"", (50, 52), "", b"CSDC", 4)
             world.do(rule, "csdc")
         self.calendars = ["", "A", "B"]
-        if world.rules_version == 4:
+        if world.rules_version >= 4:
             changes = tuple(OffsetChange(at(TODAY + 3 * n, 1), 1_440 + 60 * (n % 2)) for n in range(4))
             days = range(TODAY, TODAY + 40, 3)
             halves = tuple(HalfDay(day, 11 * 60, dice.choice((1_440, 9 * 60))) for day in days)

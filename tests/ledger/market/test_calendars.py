@@ -200,7 +200,7 @@ def test_a_row_without_new_fields_has_the_bytes_that_it_always_had() -> None:
 def test_a_sunday_can_be_a_working_day_of_one_market_and_not_of_another() -> None:
     """2024-02-04, before the new year's holidays: the interbank market works, the exchanges do not."""
     sunday = day(2024, 2, 4)
-    world = founded(rules_version=4, start_ms=(sunday - 2) * DAY_MS)
+    world = founded(start_ms=(sunday - 2) * DAY_MS)
     hours = {"utc_offset_minutes": 480, "opening": 9 * 60, "settlement": 16 * 60, "cut_off": 17 * 60}
     world.do(calendar("CCDC", by="ccdc", working_days=(sunday,), **hours), "ccdc")  # type: ignore[arg-type]
     world.do(calendar("CSDC", by="csdc", **hours), "csdc")  # type: ignore[arg-type]
@@ -218,7 +218,7 @@ def test_markets_close_early_on_the_last_days_of_the_year(city: str) -> None:
     """2026-12-24 and 2026-12-31: the cut-off is at 12:30, and settlement as long before it as on other days."""
     offset = int(datetime(2026, 12, 24, tzinfo=ZoneInfo(city)).utcoffset().total_seconds()) // 60  # type: ignore[union-attr]
     eve = day(2026, 12, 24)
-    world = founded(rules_version=4, start_ms=(eve - 1) * DAY_MS)
+    world = founded(start_ms=(eve - 1) * DAY_MS)
     half_days = [HalfDay(day(2026, 12, on), 12 * 60 + 30) for on in (24, 31)]
     holidays = (day(2026, 12, 25), day(2026, 12, 28), day(2027, 1, 1))
     world.do(calendar(utc_offset_minutes=offset, half_days=half_days, holidays=holidays), "operator")
@@ -251,7 +251,7 @@ def test_when_a_half_day_settles(half: HalfDay, settlement: int) -> None:
 
 def test_settlement_stays_where_it_is_on_the_wall_when_summer_time_begins_and_ends() -> None:
     berlin = ZoneInfo("Europe/Berlin")
-    world = founded(rules_version=4, start_ms=at(day(2026, 3, 26)))
+    world = founded(start_ms=at(day(2026, 3, 26)))
     hours = {"utc_offset_minutes": 60, "settlement": 16 * 60, "cut_off": 18 * 60}
     world.do(calendar(offset_changes=SUMMER_TIME, **hours), "operator")  # type: ignore[arg-type]
     for on in (date(2026, 3, 27), date(2026, 3, 30), date(2026, 10, 23), date(2026, 10, 26)):
@@ -287,7 +287,7 @@ def test_dated_offsets_agree_with_the_zone(time_ms: int, minute: int) -> None:
 
 def test_a_calendar_has_the_holidays_of_decades() -> None:
     """36 years, with every Friday, and each is looked up among them."""
-    world = founded(rules_version=4)
+    world = founded()
     fridays = tuple(range(TODAY + 4, TODAY + 4 + 7 * 1_900, 7))
     world.do(calendar(holidays=fridays), "operator")
     refused = instruct("alice", bonds(), "bob", settle_day=fridays[-1], calendar="TARGET")
@@ -306,7 +306,7 @@ def test_a_calendar_has_the_holidays_of_decades() -> None:
     ],
 )
 def test_single_days_must_fit_the_others(changes: dict[str, object], rule: str) -> None:
-    world = founded(rules_version=4)
+    world = founded()
     world.refuse("bad_calendar", calendar(**changes), "operator", rule=rule)  # type: ignore[arg-type]
 
 
@@ -327,7 +327,7 @@ def test_older_rules_name_the_calendar_alone(version: int) -> None:
     ],
 )
 def test_a_refused_day_names_the_next_one_that_can_still_be_taken(name: str, settle_day: int, named: str) -> None:
-    world = founded(rules_version=4)
+    world = founded()
     world.do(calendar("TARGET"), "operator")
     world.do(calendar("ABCDEFGHIJKLMNOP", holidays=(TODAY + 7, TODAY + 8)), "operator")
     refused = instruct("alice", bonds(), "bob", settle_day=settle_day, calendar=name)

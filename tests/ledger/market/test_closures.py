@@ -18,7 +18,6 @@ from tests.ledger.market.market_world import founded as founded_at
 from tests.ledger.market.test_views import seen
 from tests.ledger.market.trading import affirm, at, calendar, dvp, instruct, lock, settle, state
 
-RULES = 4
 MOURNING = "State mourning"
 
 
@@ -32,7 +31,7 @@ WEDNESDAY = FRIDAY - 2
 
 def founded(**parameters: int) -> World:
     """On Wednesday, 2020-01-29, with a calendar that settles at 14:00 and has its cut-off at 16:00."""
-    world = founded_at(rules_version=RULES, start_ms=WEDNESDAY * DAY_MS, **parameters)
+    world = founded_at(start_ms=WEDNESDAY * DAY_MS, **parameters)
     world.do(calendar(), "operator")
     return world
 
@@ -89,7 +88,7 @@ def test_nobody_settles_on_a_closed_day_by_hand(locked: bool) -> None:
     world = founded()
     identifier = trade(world, locked=locked)
     world.do(close(), "operator")
-    said = simulate_settlement(world.version, identifier, world.spec, rules_version=RULES)
+    said = simulate_settlement(world.version, identifier, world.spec, rules_version=world.rules_version)
     assert (said.reason, said.time_ms) == (Reason.OK, at(MONDAY, 8))
     for time_ms in (at(FRIDAY, 12), at(FRIDAY + 1, 12), at(MONDAY, 8) - 1):
         world.refuse("too_early", settle(identifier, "alice"), "alice", rule="calendar TARGET", at_ms=time_ms)

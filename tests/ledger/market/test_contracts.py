@@ -108,7 +108,7 @@ def changes(world: World, before: dict[tuple[str, str], int]) -> dict[tuple[str,
 
 
 def test_a_loan_runs_from_signature_to_end_while_both_sleep() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     before = everything(world)
     identifier = begun(world, agreed(**loan()))
     assert changes(world, before) == {}, "nothing is lent before its day"
@@ -123,7 +123,7 @@ def test_a_loan_runs_from_signature_to_end_while_both_sleep() -> None:
 
 def test_what_is_below_the_smallest_unit_waits_for_the_next_payment() -> None:
     """0.08 at 3 % is 0.0012 each half-year: nearer to 0.00 after four of them, and to 0.01 after five."""
-    world = founded(rules_version=4)
+    world = founded()
     before = everything(world)
     identifier = begun(world, agreed(**loan(notionalPrincipal="0.08")))
     run(world, identifier, at(TODAY + 2 * 365 + 10))
@@ -136,7 +136,7 @@ def test_what_is_below_the_smallest_unit_waits_for_the_next_payment() -> None:
 
 def test_a_swap_pays_differences_by_published_rates() -> None:
     """3 % against what SHIBOR was when the half-year began, on 10,000.00."""
-    world = founded(rules_version=4)
+    world = founded()
     before = everything(world)
     swap = {
         **loan(contractType="SWPPV", contractRole="RFL", notionalPrincipal="10000", maturityDate="2027-03-03"),
@@ -188,7 +188,7 @@ def publish(world: World, day: int, value: str, by: str = "auditor", name: str =
 
 
 def test_an_option_is_exercised_by_itself_if_that_pays() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     before = everything(world)
     identifier = begun(world, agreed(publishers=("auditor",), **option()))
     run(world, identifier, at(TODAY + 2))
@@ -199,7 +199,7 @@ def test_an_option_is_exercised_by_itself_if_that_pays() -> None:
 
 
 def test_whoever_bought_an_option_may_use_it_earlier_and_once() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     european = begun(world, agreed(publishers=("auditor",), **option()))
     identifier = begun(world, agreed(publishers=("auditor",), **option(optionExerciseType="A")))
     run(world, identifier, at(TODAY + 2))
@@ -215,7 +215,7 @@ def test_whoever_bought_an_option_may_use_it_earlier_and_once() -> None:
 
 
 def test_a_forward_exchanges_bonds_for_money_whole_or_not_at_all() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed("bob", "alice", **forward()))
     world.do(Transfer(account("alice"), account("carol"), BOND, 990), "alice")
     before = everything(world)
@@ -242,7 +242,7 @@ def pledge(world: World, contract: bytes, who: str, asset: bytes, amount: int) -
 
 def test_who_does_not_pay_loses_what_he_has_pledged_up_to_what_he_owes() -> None:
     """Bob owes 100.00 and interest of 1.50 when he defaults; he has pledged 300.00 and bonds."""
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed(**loan()))
     other = begun(world, agreed("carol", "bob", **loan(notionalPrincipal="10", nominalInterestRate="0")))
     run(world, identifier, at(TODAY + 1))
@@ -276,7 +276,7 @@ def test_who_does_not_pay_loses_what_he_has_pledged_up_to_what_he_owes() -> None
 
 
 def test_money_that_covers_a_default_leaves_securities_alone() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed(**loan(gracePeriod="P0D", notionalPrincipal="100", nominalInterestRate="0")))
     run(world, identifier, at(TODAY + 1))
     pledge(world, identifier, "bob", BOND, 500)
@@ -291,7 +291,7 @@ def test_money_that_covers_a_default_leaves_securities_alone() -> None:
 
 def test_who_defaults_on_a_loan_that_is_paid_in_other_money_owes_it_in_that() -> None:
     """100 USD, which nobody has here, at 0.5: 50.00, and interest of 0.75."""
-    world = founded(rules_version=4)
+    world = founded()
     terms = loan(currency="USD", settlementCurrency=MONEY)
     identifier = begun(world, agreed(publishers=("auditor",), age=1_000, **terms))
     publish(world, TODAY, "0.5", name=f"USD/{MONEY}")
@@ -312,7 +312,7 @@ def test_who_defaults_on_a_loan_that_is_paid_in_other_money_owes_it_in_that() ->
 
 def test_a_lender_who_does_not_lend_keeps_what_he_has_pledged() -> None:
     """The borrower will not have to pay back what he never got."""
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed(**loan()))
     pledge(world, identifier, "alice", SHARE, 7)
     pledge(world, identifier, "alice", CASH, 5_000)
@@ -340,7 +340,7 @@ def forward(**terms: Any) -> dict[str, Any]:
 
 
 def test_nobody_gets_what_he_may_not_hold_and_nobody_loses_by_that() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed("bob", "alice", **forward()))
     pledge(world, identifier, "alice", SHARE, 7)
     world.do(SetHolderRules(account("csdc"), BOND, ("qualified",)), "csdc")
@@ -355,7 +355,7 @@ def test_nobody_gets_what_he_may_not_hold_and_nobody_loses_by_that() -> None:
 
 
 def test_a_house_does_not_pay_with_what_its_customers_have_in_its_account() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     world.open("alice", "pool")
     pool = opened("alice", "pool")
     entry = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
@@ -371,14 +371,14 @@ def test_a_house_does_not_pay_with_what_its_customers_have_in_its_account() -> N
 
 @pytest.mark.parametrize("period", ["gracePeriod", "delinquencyPeriod"])
 def test_patience_beyond_all_calendars_stops_nobody(period: str) -> None:
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed(**loan(**{period: "P9999M"})))
     assert run(world, identifier).status is ContractStatus.ENDED
 
 
 def test_after_the_grace_a_late_payment_costs_more() -> None:
     """1.50 that comes ten days after the grace, at 36.5 % a year: 1 % more, which is 0.015."""
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(
         world, agreed(**loan(notionalPrincipal="1000", delinquencyPeriod="P30D", delinquencyRate="0.365"))
     )
@@ -393,7 +393,7 @@ def test_after_the_grace_a_late_payment_costs_more() -> None:
 
 
 def test_neither_side_can_pay_and_nobody_loses_anything() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed("bob", "alice", **forward(notionalPrincipal="2000", notionalPrincipal2="9000")))
     pledge(world, identifier, "alice", SHARE, 10)
     before = everything(world)
@@ -404,7 +404,7 @@ def test_neither_side_can_pay_and_nobody_loses_anything() -> None:
 
 @pytest.mark.parametrize("power", [Power.FREEZE, Power.CLAWBACK])
 def test_an_order_reaches_collateral_when_it_is_free_again(power: Power) -> None:
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed(**loan()))
     pledge(world, identifier, "bob", BOND, 400)
     target = {"target": account("csdc")} if power is Power.CLAWBACK else {}
@@ -419,7 +419,7 @@ def test_an_order_reaches_collateral_when_it_is_free_again(power: Power) -> None
 
 
 def test_a_silent_publisher_takes_no_time_from_who_has_to_pay() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed(publishers=("auditor",), age=30, **option(gracePeriod="P3D")))
     run(world, identifier, at(TODAY + 2))
     pledge(world, identifier, "bob", BOND, 500)
@@ -431,7 +431,7 @@ def test_a_silent_publisher_takes_no_time_from_who_has_to_pay() -> None:
 
 
 def test_closed_days_take_no_time_from_who_has_to_pay() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     world.do(calendar("CN"), "operator")
     identifier = begun(world, agreed(**loan(calendar="CN")))
     emptied(world, "alice")
@@ -444,7 +444,7 @@ def test_closed_days_take_no_time_from_who_has_to_pay() -> None:
 
 
 def test_a_day_that_is_closed_moves_a_payment_and_makes_none_twice() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     world.do(calendar("CN"), "operator")
     identifier = begun(world, agreed(**loan(calendar="CN", businessDayConvention="CSF")))
     before = everything(world)
@@ -472,13 +472,13 @@ def test_a_day_that_is_closed_moves_a_payment_and_makes_none_twice() -> None:
     ],
 )
 def test_terms_that_cannot_run_are_refused_by_name(terms: dict[str, Any], rule: str) -> None:
-    world = founded(rules_version=4)
+    world = founded()
     assert world.refuse("bad_contract", agreed(**terms), "alice", "bob").startswith(rule[:60])
 
 
 def test_all_nodes_refuse_terms_with_the_same_words() -> None:
     """The order of a set, and what Python deems a letter, are not the same everywhere."""
-    world = founded(rules_version=4)
+    world = founded()
     for one, other in (("A", "B"), ("D", "C"), ("E", "F"), ("H", "G"), ("I", "J"), ("L", "K"), ("M", "N"), ("P", "O")):
         terms = forward(currency=one, currency2=other)
         world.refuse("bad_contract", agreed(**terms), "alice", "bob", rule=f"'{min(one, other)}' is not an asset")
@@ -487,7 +487,7 @@ def test_all_nodes_refuse_terms_with_the_same_words() -> None:
 
 
 def test_a_loan_is_called_back_only_when_it_was_paid_out() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     terms = example_of("CLM")["terms"] | {"gracePeriod": "P0D", "currency": MONEY, "statusDate": day_text(TODAY)}
     terms |= {"initialExchangeDate": TOMORROW, "notionalPrincipal": "100", "maturityDate": "2031-03-03"}
     identifier = begun(world, agreed(**terms))
@@ -502,7 +502,7 @@ def test_a_loan_is_called_back_only_when_it_was_paid_out() -> None:
 
 
 def test_what_else_is_refused() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     contract = agreed(**loan())
     world.refuse("unauthorised", contract, "alice")
     world.refuse("same_account", agreed("alice", "alice", **loan()), "alice")
@@ -526,7 +526,7 @@ def test_what_else_is_refused() -> None:
 
 
 def test_a_contract_survives_a_snapshot() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed(**loan()))
     run(world, identifier, at(TODAY + 2))
     world.version = import_chunks(export_chunks(world.version), root=world.version.root())
@@ -534,12 +534,12 @@ def test_a_contract_survives_a_snapshot() -> None:
 
 
 def told(world: World, kind: type[Told], name: str, about: bytes) -> Told:
-    place = BlockContext(world.height, world.now_ms, world.spec, 4)
+    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
     return unpack(kind, view(world.version, place, key("alice").public_key, name, (about,)))
 
 
 def test_both_sides_see_their_contracts_and_whoever_is_needed_has_a_task() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     later = begun(world, agreed(**loan(initialExchangeDate="2026-04-02")))
     identifier = begun(world, agreed("bob", "alice", publishers=("auditor", "court"), **option()))
     pledge(world, identifier, "alice", SHARE, 7)
@@ -575,7 +575,7 @@ def test_both_sides_see_their_contracts_and_whoever_is_needed_has_a_task() -> No
 
 def test_no_terms_and_no_price_stop_the_ledger() -> None:
     """Examples of all types with terms that were changed at random, and prices beyond all reason."""
-    chance, world = random.Random(2026), founded(rules_version=4)
+    chance, world = random.Random(2026), founded()
     odd = {"moment": "2027-02-28", "cycle": "P1M", "period": "P1D", "text": MONEY, "calendar": "MF"}
     agreed_upon = 0
     for _ in range(150):
@@ -609,7 +609,7 @@ def test_no_terms_and_no_price_stop_the_ledger() -> None:
 
 def test_contracts_of_an_account_in_custody_are_those_of_its_owner() -> None:
     """So that whoever adds them up knows on which side the owner is."""
-    world = founded(rules_version=4)
+    world = founded()
     alice, broker, ccdc = account("alice"), account("broker"), account("ccdc")
     top, pool, low = (world.open("alice", name) for name in ("top", "pool", "low"))
     world.do(RegisterAccount(top, ccdc, ccdc, Tier.DEPOSITORY, AccountKind.OWN), "ccdc", "top")

@@ -209,7 +209,7 @@ def test_a_payment_with_an_exchange_leg_stays_within_trust_limits(world: World) 
 
 
 def test_a_trust_limit_stops_a_payment_from_another_bank() -> None:
-    world = with_money(founded(rules_version=4))
+    world = with_money(founded())
     grant(world, TRUST, "bob", "bob", OTHER_CASH, 100)
     paid = PayAcross(ALICE, BOB, CASH, OTHER_CASH, 100, bytes(16), world.now_ms + DAY_MS)
     world.refuse("over_limit", replace(paid, amount=101), "alice")

@@ -30,7 +30,7 @@ TRADE = (Transfer(ALICE, BOB, BOND, 10), Transfer(BOB, ALICE, CASH, 500))
 
 @pytest.fixture
 def world() -> World:
-    return founded(rules_version=4)
+    return founded()
 
 
 def posting(world: World, *operations: Operation, by: str = "alice") -> PostDraft:
@@ -149,7 +149,7 @@ def test_either_side_declines(world: World, who: str) -> None:
 
 
 def test_drafts_expire_although_due_work_is_behind_and_leave_nothing() -> None:
-    world = founded(rules_version=4, due_per_block=1)
+    world = founded(due_per_block=1)
     _, draft = posted(world, *TRADE), posted(world, *TRADE)
     late_ms = line(world, draft).expires_ms + 1
     world.refuse("draft_ended", [ExecuteDraft(draft, BOB), *TRADE], "bob", rule="expired", at_ms=late_ms)

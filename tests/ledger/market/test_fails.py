@@ -70,7 +70,7 @@ def price(value: str, day: int = TODAY, asset: bytes = SHARE) -> PublishValue:
 
 def market(**rules: Any) -> World:
     """It settles at 14:00 and cuts off at 16:00. Alice has 1,000 shares at 50.00, Bob the money for 10,000."""
-    world = founded(rules_version=4)
+    world = founded()
     setup = [calendar(), replace(RULES, **rules), price("50"), mandate(ALICE), mandate(BOB)]
     world.do([*setup, Issue(CASH, BOB, 50_000_000)], "operator", "sse", "alice", "bob", "icbc")
     return world

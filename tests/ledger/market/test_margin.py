@@ -31,7 +31,7 @@ def publish(world: World, days: int, value: str, name: str = "MARK") -> None:
 
 def margined(age: int = 30, **terms: Any) -> tuple[World, bytes]:
     """Alice has bought an option from bob, which ends in ten days. A bond costs 2.00."""
-    world = founded(rules_version=4)
+    world = founded()
     bought = option(gracePeriod="P2D", purchaseDate=None, priceAtPurchaseDate=None, maturityDate=day_text(TODAY + 10))
     identifier = begun(world, agreed(publishers=("auditor",), age=age, **bought))
     publish(world, 0, "0")
@@ -106,7 +106,7 @@ def test_nobody_defaults_on_a_stale_mark() -> None:
 @pytest.mark.parametrize(("principal", "cover"), [("100", 10_000), ("600", 0)])
 def test_a_loan_is_worth_what_was_really_lent(principal: str, cover: int) -> None:
     """Alice has 500.00."""
-    world = founded(rules_version=4)
+    world = founded()
     identifier = begun(world, agreed(**loan(notionalPrincipal=principal)))
     world.do(AgreeMargin(identifier, CASH), "alice", "bob")
     live(world, TODAY + 2)
@@ -161,7 +161,7 @@ def test_a_pledged_bond_that_is_redeemed_is_worth_its_money_without_a_price() ->
 
 @pytest.mark.parametrize(("role", "sides"), [("RPA", ("alice", "bob")), ("RPL", ("bob", "alice"))])
 def test_interest_since_the_last_payment_is_covered_too(role: str, sides: tuple[str, str]) -> None:
-    world = founded(rules_version=4)
+    world = founded()
     terms = loan(contractRole=role, nominalInterestRate="0.36", dayCountConvention="A360")
     world.do(AgreeMargin(begun(world, agreed(*sides, **terms)), CASH), "alice", "bob")
     live(world, TODAY + 10)

@@ -158,7 +158,7 @@ def _pending() -> Scene:
 
 def _paid_in() -> Scene:
     """Alice has issued a bond that bob holds, and pays in what he is to get tomorrow."""
-    world = _with_units(founded(rules_version=4), CASH)
+    world = _with_units(founded(), CASH)
     bond = asset_id("US5949181045@CSDC")
     world.do(Define(bond, int(AssetKind.SECURITY), 0, ALICE, "Bond of alice"), "csdc", "alice")
     world.do(Issue(bond, BOB, 1), "alice")
@@ -177,7 +177,7 @@ def _paid_in() -> Scene:
 
 def _pledged() -> Scene:
     """Alice has borrowed from bob until tomorrow, without any time of grace, and has no money to pay it back."""
-    world = _with_units(founded(rules_version=4), BOND)
+    world = _with_units(founded(), BOND)
     today = world.now_ms // DAY_MS
     terms = {
         "contractType": "PAM", "contractRole": "RPL", "statusDate": day_text(today), "currency": asset_text(CASH),

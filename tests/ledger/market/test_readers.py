@@ -48,7 +48,7 @@ def reader(world: World, name: str, session: str = "client") -> Reader:
 
 @pytest.fixture
 def closed() -> World:
-    world = founded(rules_version=4)
+    world = founded()
     close(world)
     return world
 
@@ -210,7 +210,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     }
     private = {name for name, tells in views.AUDIENCES.items() if tells is not Tells.PUBLIC}
     assert set(arguments) == private, "say here how a new view is asked about others"
-    place = BlockContext(closed.height, closed.now_ms, closed.spec, 4)
+    place = BlockContext(closed.height, closed.now_ms, closed.spec, closed.rules_version)
     told = {}
     for name, asked in arguments.items():
         for who in ("carol", "alice"):
@@ -244,7 +244,7 @@ def test_pages_end_in_time_and_name_no_trade_of_others(closed: World) -> None:
                 for row_key, row in closed.version.scan(table, others.id):
                     branch.put(table, identifier + row_key[32:], row)
         closed.version = branch.commit()
-    place = BlockContext(closed.height, closed.now_ms, closed.spec)
+    place = BlockContext(closed.height, closed.now_ms, closed.spec, closed.rules_version)
     found, cursors, after = [], [], b""
     while True:
         data = views.view(closed.version, place, key("carol").public_key, "instructions", (b"", after, 100))

@@ -32,7 +32,7 @@ ORDER = OrderRecovery(account("regulator"), account("court"), ALICE, NEW, bytes(
 
 @pytest.fixture
 def world() -> World:
-    world = founded(rules_version=4)
+    world = founded()
     world.do(GUARDIANS, "alice")
     return world
 
@@ -88,7 +88,7 @@ def test_a_thief_who_moves_first_loses_the_race(world: World) -> None:
 
 
 def test_suspension_stops_the_present_keys_at_once_and_can_be_undone() -> None:
-    world = founded(rules_version=4)
+    world = founded()
     world.do(replace(GUARDIANS, may_suspend=True), "alice")
     for _ in range(2):
         world.do(replace(START, suspend=True), "broker", "icbc")

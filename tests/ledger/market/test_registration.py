@@ -9,6 +9,7 @@ from p2pledger.ledger.market.features.parties import registration
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import NOBODY, AccountFlag, Party
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.versions import RULES_VERSIONS
 from p2pledger.primitives.market.parties import (
     AccountKind,
     RegisterAccount,
@@ -102,7 +103,7 @@ def test_each_field_of_an_entry_is_judged(world: World, changes: dict[str, objec
     world.refuse("bad_party", replace(fund(world), **changes), "csdc", "fund", rule=rule)
 
 
-@pytest.mark.parametrize("rules_version", [1, 3, 4])
+@pytest.mark.parametrize("rules_version", RULES_VERSIONS)
 def test_from_version_4_on_an_lei_has_the_check_digits_of_its_standard(rules_version: int) -> None:
     """Whose remainder is right, but whose digits no LEI has."""
     world = founded(rules_version=rules_version)

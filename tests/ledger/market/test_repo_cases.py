@@ -51,7 +51,7 @@ def end(cash: int = REPURCHASE, units: int = NOMINAL, asset: bytes = GILT) -> li
 
 @pytest.fixture
 def world() -> World:
-    world, issuer = founded(rules_version=4, start_ms=at(MARCH + 22, 9)), account("issuer")
+    world, issuer = founded(start_ms=at(MARCH + 22, 9)), account("issuer")
     world.do(Define(GBP, int(AssetKind.MONEY), 2, account("icbc"), "Sterling"), "icbc")
     for gilt in (GILT, OTHER_GILT):
         world.do(Define(gilt, int(AssetKind.SECURITY), 0, issuer, "Gilt"), "csdc", "issuer")

@@ -69,7 +69,7 @@ def coupon(**terms: Any) -> AnnounceAction:
 
 def market(**parameters: int) -> World:
     """The issuer has 1,000.00 CNY."""
-    world = founded(rules_version=4, **parameters)
+    world = founded(**parameters)
     world.do(Issue(CASH, ISSUER, 100_000), "icbc")
     return world
 
@@ -100,7 +100,7 @@ def gains(world: World, before: dict[str, int]) -> dict[str, int]:
 
 def told(world: World, kind: type[T], name: str, *about: bytes | int) -> T:
     """What a view says to alice."""
-    place = BlockContext(world.height, world.now_ms, world.spec, 4)
+    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
     return unpack(kind, view(world.version, place, key("alice").public_key, name, about))
 
 

@@ -61,7 +61,7 @@ class Walker:
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
-        self.world = founded(rules_version=4, due_per_block=40)
+        self.world = founded(due_per_block=40)
         self.instructions: list[Instruct] = []
         self.offers: list[PlaceOffer] = []
         self.met: Counter[str] = Counter()

@@ -20,7 +20,7 @@ _founded = cache(founded)
 
 
 def council(voters=VOTERS, **weights):
-    world = copy(_founded(rules_version=4, epoch_blocks=10))
+    world = copy(_founded(epoch_blocks=10))
     seats = sorted(Validator(key(f"node {name}").public_key, weights.get(name, 1), name) for name in voters)
     world.version = altered(world.version, Table.VALIDATORS, validators_key(0), ValidatorsRow(tuple(seats)).encode())
     return world

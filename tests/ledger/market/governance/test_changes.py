@@ -11,6 +11,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.governance.changes import try_changes
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import Default, Method, Question
 from p2pledger.primitives.market.parties import DropPermission, Effect, RoleNumber, SetPermission
@@ -40,7 +41,7 @@ REFUSED = {
     "no time to vote": ("bad_proposal", replace(STRICT, deadline_s=1)),
     "an operator for ever": ("bad_proposal", to.DesignateOperator(BOB, (Question.MEMBERS,), START_MS + 400 * DAY_MS)),
     "an operator of seats": ("bad_proposal", to.DesignateOperator(BOB, (Question.VALIDATORS,), START_MS + DAY_MS)),
-    "a skipped version": ("bad_activation", to.ActivateRules(50)),
+    "a skipped version": ("bad_activation", to.ActivateRules(NEWEST_RULES + 10)),
     "the key of another seat": ("bad_seats", to.SeatValidator("eighth", key("node sse").public_key)),
     "an unknown seat": ("bad_seats", to.UnseatValidator("alice")),
     "the account of a member": ("already_registered", to.AdmitMember("alice", NEW_KEY, BANK)),
@@ -131,12 +132,12 @@ def test_an_article_gets_other_roles():
 
 def test_an_activation_in_the_far_future_does_not_block_upgrades_for_ever():
     world = council()
-    enact(world, to.ActivateRules(5, 2**32 - 1))
-    first = enact(world, to.ActivateRules(5)).effective_height
+    enact(world, to.ActivateRules(NEWEST_RULES + 1, 2**32 - 1))
+    first = enact(world, to.ActivateRules(NEWEST_RULES + 1)).effective_height
     assert rules(world, "network")["next_rules_version"]["from_height"] == first <= world.height + 20
     while world.height < first - 11:
         world.block()
-    world.refuse("bad_activation", proposal(to.ActivateRules(5, 1_000)), "csdc")
+    world.refuse("bad_activation", proposal(to.ActivateRules(NEWEST_RULES + 1, 1_000)), "csdc")
 
 
 def test_a_trial_goes_through_no_assets_and_no_accounts():

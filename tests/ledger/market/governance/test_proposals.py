@@ -6,6 +6,7 @@ import pytest
 
 from p2pledger.ledger.market.holdings.due import Due, DueKind, due_key, next_due_ms
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import Default, Method, Question
 from p2pledger.primitives.market.governance import CastVote, Option, WithdrawProposal
@@ -40,7 +41,7 @@ EXAMPLES = {
     Question.VALIDATORS: to.SeatValidator("dealer", NEW_KEY),
     Question.PARAMETERS: MORE,
     Question.PERMISSIONS: to.SetArticle("central banks authorise money", (RoleNumber.REGULATOR,)),
-    Question.RULES: to.ActivateRules(5, 1_000),
+    Question.RULES: to.ActivateRules(NEWEST_RULES + 1, 1_000),
     Question.GOVERNANCE: to.SetBylaw("language", "English"),
 }
 

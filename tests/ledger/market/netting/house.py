@@ -44,7 +44,7 @@ def terms(mode: NettingMode = NettingMode.BOTH, central: str = "") -> SetNetting
 
 @cache
 def _founded(due_per_block: int) -> World:
-    world = founded(rules_version=4, due_per_block=due_per_block)
+    world = founded(due_per_block=due_per_block)
     held = [(name, asset, world.free(name, asset)) for name in PEOPLE for asset in (BOND, SHARE, CASH)]
     world.do(
         [
@@ -102,7 +102,7 @@ def run_until(world: World, phase: Phase) -> None:
 
 
 def read(world: World, kind: type[T], name: str, *arguments: Any, who: str = "sse") -> T:
-    place = BlockContext(world.height, world.now_ms, world.spec, 4)
+    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
     return unpack(kind, view(world.version, place, key(who).public_key, name, arguments))
 
 

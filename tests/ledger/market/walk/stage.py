@@ -1,7 +1,7 @@
 """The stage of the walks: two networks with the whole market on them, and what is looked at after every block.
 
 Both networks have fees; one is kept by validators who vote (simplex) under the first rules, the other by stakes (pos)
-under version 4, so that every operation can succeed on one of them. Both begin with a market that is there already:
+under the newest, so that every operation can succeed on one of them. Both begin with a market that is there already:
 parties, accounts in custody, bonds in two registers, a mirror, money of a central bank and of two banks, a venue,
 calendars, a link. Versions never change, so that all walks begin with the same two.
 
@@ -44,7 +44,7 @@ from p2pledger.ledger.queries import rows
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome, execute_block, simulate
-from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
 from p2pledger.primitives.chain.parameters import Parameters
@@ -77,7 +77,7 @@ from tests.ledger.market.walk.credit import recount_credit
 from tests.ledger.market.walk.ways import Act, Spot, spots, trespasses
 from tests.ledger.small_market import copy_into, header, key
 
-RULES_VERSIONS = {"simplex": FIRST_RULES, "pos": 4}
+RULES_VERSIONS = {"simplex": FIRST_RULES, "pos": NEWEST_RULES}
 """engine -> the rules of the network that it keeps"""
 ENGINES = tuple(RULES_VERSIONS)
 NODES = ("node-0", "node-1", "node-2", "node-3")
