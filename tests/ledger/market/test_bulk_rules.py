@@ -13,7 +13,8 @@ import pytest
 from p2pledger import core
 from p2pledger.ledger.market.conditions.holders import holder_count, sum_of
 from p2pledger.ledger.market.features.offers.rules import OfferRow
-from p2pledger.ledger.tables import Account, Holding, Native, Table, holding_key
+from p2pledger.ledger.parameters_in_force import KEYS
+from p2pledger.ledger.tables import Account, Holding, Native, ParameterRow, Table, holding_key
 from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Release, Transaction, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import (
@@ -40,6 +41,7 @@ from p2pledger.primitives.market.parties import (
 from p2pledger.primitives.policies import Policy
 from tests.ledger.market.market_world import BOND, CASH, ROLES, SHARE, World, account, founded, in_bulk, key
 from tests.ledger.market.trading import offer
+from tests.ledger.small_market import altered
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core leaves rules to Python")
 
@@ -243,7 +245,7 @@ def test_fees_are_taken_while_the_books_grow(world: World) -> None:
         salt, operations = at.to_bytes(16, "big"), tuple(moves[at : at + 3])
         body = Transaction(world.spec.network_id, world.height + 9, salt, ALICE, operations, 30)
         transactions.append(body.sign([key("alice")]))
-    world.spec = replace(world.spec, parameters=replace(world.spec.parameters, least_fee=10))
+    world.version = altered(world.version, Table.PARAMETERS, KEYS["least_fee"], ParameterRow(10).encode())
     outcome = world.outcome(transactions)
     assert (outcome.codes, dict(outcome.told)) == (bytes(4 * len(transactions)), {})
     assert world.books.native(ALICE) == 10_000 - 10 * len(moves)

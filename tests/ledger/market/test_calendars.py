@@ -158,12 +158,13 @@ def test_a_value_date_is_a_business_day_to_come(settle_day: int) -> None:
     world = founded()
     world.do(calendar(holidays=(TODAY + 4,)), "operator")
     entered = instruct("alice", bonds(), "bob", settle_day=settle_day, calendar="TARGET", trade_day=TODAY - 1)
-    world.refuse("bad_value_date", entered, "alice", rule="calendar TARGET")
+    assert world.refuse("bad_value_date", entered, "alice").startswith("calendar TARGET: next open day Monday")
 
 
 def test_a_value_date_is_not_before_the_trade() -> None:
     world = founded()
-    world.refuse("bad_value_date", instruct("alice", bonds(), "bob", trade_day=TODAY + 1), "alice", rule="no calendar")
+    entered = instruct("alice", bonds(), "bob", trade_day=TODAY + 1)
+    world.refuse("bad_value_date", entered, "alice", rule="no calendar: next open day Tuesday 2026-03-03")
 
 
 @pytest.mark.parametrize("offset", [-12 * 60, -5 * 60, 0, 8 * 60, 14 * 60])

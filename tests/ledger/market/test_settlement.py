@@ -698,7 +698,7 @@ def test_what_the_queue_carries_past_the_cut_off_is_late() -> None:
     rows = [state(world, each) for each in sorted(identifiers)]
     assert [row.settlement for row in rows] == [Settlement.SETTLED, Settlement.SETTLED, Settlement.FAILING]
     assert rows[2].reason is IsoReason.LATE
-    assert rows[2].rule == "calendar TARGET"
+    assert rows[2].rule == "calendar TARGET: next open day Tuesday 2026-03-03"
 
 
 def _one(quantity: int, price: int) -> list[Leg]:
