@@ -190,6 +190,7 @@ cdef extern from "p2l.h" nogil:
         uint64_t replay_window
         uint64_t fee
         uint64_t time_ms
+        uint64_t rules_version
         int judges_rules
     struct p2l_moved:
         uint64_t cost
@@ -203,7 +204,8 @@ cdef extern from "p2l.h" nogil:
     int p2l_check_trades(const p2l_state *state, uint64_t time_ms, const uint8_t *venue, size_t count,
                          const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
                          uint8_t *available)
-    int p2l_settle_due(p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t budget, p2l_moved *moved)
+    int p2l_settle_due(p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,
+                       p2l_moved *moved)
 
 
 # Arguments -------------------------------------------------------------------------------------------------------
@@ -1381,7 +1383,7 @@ cdef class Branch(_State):
         """What moved when transactions of the last execute_plain settled instructions and took offers."""
         return self._dealings_moved
 
-    def execute_plain(self, columns, start, height, replay_window, fee, codes, time_ms=None):
+    def execute_plain(self, columns, start, height, replay_window, fee, codes, time_ms=None, rules_version=1):
         """Executes the maximal run of transactions of the bulk path from index `start`; returns the first that it cannot
         decide."""
         cdef p2l_state *state = self.enter()
@@ -1407,6 +1409,7 @@ cdef class Branch(_State):
             place.fee = as_uint64(fee, "fee")
             place.time_ms = 0 if time_ms is None else as_uint64(time_ms, "time_ms")
             place.judges_rules = time_ms is not None
+            place.rules_version = as_uint64(rules_version, "rules_version")
             if not isinstance(codes, bytearray):
                 raise TypeError(f"codes must be a bytearray, not {type(codes).__name__}")
             PyObject_GetBuffer(codes, &view, PyBUF_WRITABLE)
@@ -1432,10 +1435,10 @@ cdef class Branch(_State):
             free(moved.movements)
             self.leave()
 
-    def settle_due(self, height, time_ms, budget):
+    def settle_due(self, height, time_ms, budget, rules_version=1):
         """Settles what is due, up to the first item that it cannot decide: (cost, movements)."""
         cdef p2l_state *state = self.enter()
-        cdef uint64_t at_height, now_ms, most
+        cdef uint64_t at_height, now_ms, most, rules
         cdef p2l_moved moved
         cdef int status
         memset(&moved, 0, sizeof(moved))
@@ -1443,8 +1446,9 @@ cdef class Branch(_State):
             at_height = as_uint64(height, "height")
             now_ms = as_uint64(time_ms, "time_ms")
             most = as_uint64(budget, "budget")
+            rules = as_uint64(rules_version, "rules_version")
             with nogil:
-                status = p2l_settle_due(state, at_height, now_ms, most, &moved)
+                status = p2l_settle_due(state, at_height, now_ms, rules, most, &moved)
             self.finish(status)
             return moved.cost, copied(moved.movements, moved.size) if moved.size else b""
         finally:

@@ -26,7 +26,6 @@ under TYPE_CHECKING count as well: a floor that needs a name from above for its 
     core
     _core                  (C; takes the errors and value types that both share from the reference)
     _reference
-    _forms   _forms_later  (data, written by `make forms`)
     _moved                 (old import paths; any module that a name has left may ask it)
 
 The market has floors of its own (``MARKET``), and nowhere in the package do files import each other in a circle: each
@@ -56,9 +55,7 @@ ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 MAP: dict[str, frozenset[str]] = {
     "_moved": frozenset(),
     "_core": frozenset({"_reference"}),
-    "_reference": frozenset({"_forms", "_forms_later"}),
-    "_forms": frozenset(),
-    "_forms_later": frozenset({"_forms"}),
+    "_reference": frozenset(),
     "core": frozenset({"_core", "_reference"}),
     "primitives": frozenset({"core"}),
     "contracts": frozenset({"core", "primitives"}),
@@ -85,8 +82,8 @@ MAP["cluster"] |= {"signers"}
 MAP["iso20022"] = frozenset({"primitives", "ledger", "storage", "api", "cluster"})
 MAP["web"] |= {"reports", "iso20022"}
 # On top of everything; the command line also starts measurements, demonstrations and simulations.
-MAP["bench"] = MAP["demo"] = frozenset(MAP) - {"sim", "_core", "_reference", "_forms", "_forms_later"}
-MAP["cli"] = frozenset(MAP) - {"_core", "_reference", "_forms", "_forms_later"}
+MAP["bench"] = MAP["demo"] = frozenset(MAP) - {"sim", "_core", "_reference"}
+MAP["cli"] = frozenset(MAP) - {"_core", "_reference"}
 MAP["__main__"] = frozenset({"cli"})
 MAP["sync"] = frozenset({"primitives", "api", "cluster"})
 MAP["aio"] = MAP["sync"] | {"sync"}

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from p2pledger._forms import Shape
+from p2pledger._reference.operation_schemas import Shape
 from p2pledger._reference.values import MalformedBytes
 
 
@@ -197,7 +197,7 @@ class Reader:
         return head == 0xC3
 
     def field(self, shape: Shape) -> Any:
-        """Reads one field of an operation, of the shape that _forms.py gives it; the value by which lists order it."""
+        """Reads one field of an operation, of a shape in ``SCHEMAS``; returns the value by which lists order it."""
         at, kind = self.position, shape[0]
         if kind == "bytes":
             return self.binary(shape[1], shape[2])

@@ -5,12 +5,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from p2pledger._forms import FORMS, Shape
-from p2pledger._forms_later import LATER_FORMS
 from p2pledger._reference.arguments import as_bytes, as_codes, as_index, as_range, as_uint64, as_width, check_limits
 from p2pledger._reference.hashing import sha256
 from p2pledger._reference.merkle import merkle_root
 from p2pledger._reference.messagepack import Reader, encode_array_head, encode_uint
+from p2pledger._reference.operation_schemas import SCHEMAS, Shape
 from p2pledger._reference.values import SCAN_SIZE_MAX, UINT64_MAX, Buffer, Limits, MalformedBytes, PlainMovement
 
 TRANSACTION_TAG = b"p2pl.tx1"
@@ -60,7 +59,7 @@ def bulk_operations(data: bytes, row: Row) -> list[tuple[int, bytes, bytes, byte
         reader.array()
         number = reader.uint()
         if number in DEALINGS:
-            for shape in FORMS[number]:
+            for shape in SCHEMAS[number][0][2]:
                 reader.field(shape)
             operations.append((number, b"", b"", b"", 0))
             continue
@@ -173,7 +172,7 @@ class Columns:
             reader, sizes = Reader(self.data, row.operations_at, row.end), [(0, row.end - row.start)]
             for _ in range(row.operation_count):
                 start = reader.position
-                code, _ = _read_operation(reader)
+                code, _, _ = _read_operation(reader)
                 sizes.append((code, reader.position - start))
             works.append(sum(table[code][0] + table[code][1] * size for code, size in sizes))
         return works
@@ -207,42 +206,39 @@ _NOTHING: Final = (b"\x00", b"\xa0", b"\x90", b"\xc2", b"\xc4\x00")
 """Zero, an empty text, an empty list, false, no bytes."""
 
 
-def _read_operation(reader: Reader) -> tuple[int, int]:
-    """Checks the form of one operation: its code, and the rules version that it came with."""
+def _read_operation(reader: Reader) -> tuple[int, int, bool]:
+    """Check one operation against its schemas; the first that fits counts, and the last of its length gives the error.
+
+    Return its code, the rules version that it needs, and whether it has its first schema.
+    """
     start = reader.position
     count = reader.array()
     if count == 0:
         raise MalformedBytes("bad_form", start)
     number_at = reader.position
     number = reader.uint()
-    first, (rules_version, later) = FORMS.get(number), LATER_FORMS.get(number, (0, None))
-    if first is None and later is None:
+    if number not in SCHEMAS:
         raise MalformedBytes("unknown_operation", number_at)
-    at = reader.position
-    if first is not None:
-        try:
-            _read_form(reader, first, count - 1, len(first), start)
-            return number, 1
-        except MalformedBytes:
-            if later is None:
-                raise
+    at, refusal = reader.position, None
+    for index, (rules_version, added, shapes) in enumerate(SCHEMAS[number]):
+        if len(shapes) == count - 1:
             reader.position = at
-    assert later is not None
-    _read_form(reader, later, count - 1, len(later if first is None else first), start)
-    return number, rules_version
+            try:
+                _read_fields(reader, shapes, added, start)
+                return number, rules_version, index == 0
+            except MalformedBytes as error:
+                refusal = error
+    raise refusal or MalformedBytes("bad_form", start)
 
 
-def _read_form(reader: Reader, form: tuple[Shape, ...], count: int, least: int, start: int) -> None:
-    """Reads the fields of an operation, as many as it has: all those of the form, or the first ``least`` of them. Those
-    behind these are left out where none of them says anything. ``start`` is where the operation begins."""
-    if count not in (least, len(form)):
-        raise MalformedBytes("bad_form", start)
-    told = count == least
-    for index, shape in enumerate(form[:count]):
+def _read_fields(reader: Reader, shapes: tuple[Shape, ...], added: int, start: int) -> None:
+    """Read the fields of the operation that begins at ``start``. The last ``added`` may not all be zero or empty."""
+    is_needed = not added
+    for index, shape in enumerate(shapes):
         at = reader.position
         reader.field(shape)
-        told |= index >= least and bytes(reader.data[at : reader.position]) not in _NOTHING
-    if not told:
+        is_needed |= index >= len(shapes) - added and bytes(reader.data[at : reader.position]) not in _NOTHING
+    if not is_needed:
         raise MalformedBytes("bad_form", start)
 
 
@@ -285,6 +281,8 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         signatures.append(reader.binary(64))
     if reader.position - start > limits.max_transaction_bytes:
         raise MalformedBytes("too_large", start)
+    # The bulk path reads an operation's first schema only.
+    codes = [code if has_first_schema else 0 for code, _, has_first_schema in found]
     return Row(
         start=start,
         end=reader.position,
@@ -294,10 +292,10 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         max_fee=max_fee,
         operations_at=operations_at,
         operation_count=operation_count,
-        plain=all(number in PLAIN for number, _ in found),
-        bulk=all(number in BULK and (number not in ALONE or operation_count == 1) for number, _ in found)
-        or all(number in OF_INSTRUCTIONS for number, _ in found),
-        rules_version=max(rules_version for _, rules_version in found),
+        plain=all(number in PLAIN for number in codes),
+        bulk=all(number in BULK and (number not in ALONE or operation_count == 1) for number in codes)
+        or all(number in OF_INSTRUCTIONS for number in codes),
+        rules_version=max(rules_version for _, rules_version, _ in found),
         public_keys=b"".join(public_keys),
         signatures=b"".join(signatures),
     )

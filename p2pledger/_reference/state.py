@@ -276,6 +276,7 @@ class Branch:
         fee: int,
         codes: bytearray,
         time_ms: int | None = None,
+        rules_version: int = 1,
     ) -> int:
         """Executes the maximal run of plain transactions from index `start` by the protocol's rules.
 
@@ -284,7 +285,7 @@ class Branch:
         with an operation other than 1 to 3, one that meets an account or asset whose flags are not 0, and one that
         meets a row that is not of version 1. Such a transaction leaves no trace. `fee` is that of one operation;
         what the payers paid is added to `fees_taken`, and is the caller's to give to somebody. Rows of REPLAY that have
-        expired are the caller's to delete.
+        expired are the caller's to delete. `rules_version` is the block's; no transaction that needs more is decided.
 
         With the time of the block the compiled core goes on where rules of the market are in nobody's way: through
         standing offers, and assets with rules about holders or permissions. This one leaves all of them to the rules.
@@ -297,6 +298,7 @@ class Branch:
             due = as_uint64(fee, "fee")
             if time_ms is not None:
                 as_uint64(time_ms, "time_ms")
+            rules = as_uint64(rules_version, "rules_version")
             if not isinstance(codes, bytearray):
                 raise TypeError(f"codes must be a bytearray, not {type(codes).__name__}")
             if len(codes) < 4 * columns.count:
@@ -307,7 +309,7 @@ class Branch:
             room = UINT64_MAX  # for what is paid in this call: no state that grew by the rules exceeds it
             for i in range(first, columns.count):
                 row = columns._rows[i]
-                if not row.plain:
+                if not row.plain or row.rules_version > rules:
                     return i
                 try:
                     code, operation, paid = execute_transaction(tables, columns.data, row, at_height, window, due, room)
@@ -318,7 +320,7 @@ class Branch:
                 codes[4 * i : 4 * i + 4] = code.to_bytes(2, "big") + operation.to_bytes(2, "big")
             return columns.count
 
-    def settle_due(self, height: int, time_ms: int, budget: int) -> tuple[int, bytes]:
+    def settle_due(self, height: int, time_ms: int, budget: int, rules_version: int = 1) -> tuple[int, bytes]:
         """Settles the instructions that are due, from the first item of DUE on, up to one that it cannot decide or
         until their legs reach the budget; returns the number of legs and the movements, as `dealings_moved`.
 
@@ -327,6 +329,7 @@ class Branch:
         with self._owned():
             for name, value in (("height", height), ("time_ms", time_ms), ("budget", budget)):
                 as_uint64(value, name)
+            as_uint64(rules_version, "rules_version")
         return 0, b""
 
     def commit(self) -> Version:

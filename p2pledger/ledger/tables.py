@@ -8,7 +8,6 @@ state, and an ``assert`` stops the node before it goes on from there.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import fields
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, Self
@@ -19,7 +18,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Formed, function_of, restorer_of
+from p2pledger.primitives.schema.forms import Formed, function_of, growth_of, restorer_of
 
 __all__ = [
     "KEY_WIDTHS",
@@ -256,10 +255,10 @@ def _values_of(row: bytes, what: str) -> tuple[Value, ...]:
 
 
 class TableRow(Formed):
-    """Base of the rows that are their fields behind version 1 (``schema/forms.py``).
+    """Base of the rows that are encoded as a row version and their fields (``schema/forms.py``).
 
-    Fields that later rules have added (`since(4)`) stand at the end and have defaults, which are zero or empty. A row
-    in which they all have these is written without them, as it always was; any other has version 2 and all fields.
+    Each rules version that adds fields (`since(5)`) makes the next row version. A row is written in the first one that
+    holds it (``schema/growth.py``). The C core leaves a row version that it does not know to the rules in Python.
 
     Three are written by hand below: the attributes of ``Account`` and ``Asset`` do not stand in the order of their
     bytes, and both orders are relied on; ``ReplayRow`` has two versions.
@@ -274,30 +273,18 @@ class TableRow(Formed):
 
     @classmethod
     def methods(cls) -> Mapping[str, Any]:
-        restore, what, count = restorer_of(cls), cls.table.name, len(cls.form)
-        added = [part for part in cls.form if part.since > 1]
+        restore, what, counts = restorer_of(cls), cls.table.name, growth_of(cls).counts
+        count_of: dict[Value, int] = dict(enumerate(counts, 1))
 
         def decode(row: bytes) -> Any:
-            return restore(*fields_of(row, what, count))
+            values = _values_of(row, what)
+            count = count_of.get(values[0]) if values else 0
+            assert count is not None, f"the state is broken: a row of {what} has version {values[0]!r}"
+            assert len(values) == count + 1, f"the state is broken: a row of {what} has {len(values)} fields"
+            return restore(*values[1:])
 
-        if added:
-            defaults = {item.name: item.default for item in fields(cls)}  # type: ignore[arg-type]
-            nothing = tuple([part.encode(defaults[part.name]) for part in added])
-
-            def decode_grown(row: bytes) -> Any:
-                values = _values_of(row, what)
-                if values[0] == 1:
-                    values += nothing
-                else:
-                    assert values[0] == 2, f"the state is broken: a row of {what} has version {values[0]}"
-                assert len(values) == count + 1, f"the state is broken: a row of {what} has {len(values)} fields"
-                return restore(*values[1:])
-
-            grown = " or ".join([f"self.{part.name}" for part in added])
-            source = f"lambda self: _encode((2, {{written}}) if {grown} else (1, {{first}}))"
-            return {"encode": function_of(cls, source, _encode=encode), "decode": staticmethod(decode_grown)}
         if cls.form:
-            write = function_of(cls, "lambda self: _encode((1, {written}))", _encode=encode)
+            write = function_of(cls, "lambda self: _encode({numbered})", _encode=encode)
         else:  # Its key says all, and the row is always the same.
             write = function_of(cls, "lambda self: _row", _row=encode((1,)))
         return {"encode": write, "decode": staticmethod(decode)}

@@ -220,6 +220,7 @@ int p2l_movements_next(struct p2l_movements *walk, struct p2l_movement *movement
 struct p2l_place {
     uint64_t height, replay_window, fee;
     uint64_t time_ms;
+    uint64_t rules_version; /* of the block; compare it with a GATE_ of numbers.h */
     int judges_rules; /* whether the time is known, and rules of the market are judged where they can be */
 };
 /* Which transaction wrote which instruction or offer: of each write P2L_WRITTEN bytes, the big-endian index in the columns, the
@@ -252,7 +253,7 @@ int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint
 
 /* Settles what is due up to the time of the block (settlement.c), from the first item of DUE on, until one is for the rules in
  * Python or the cost reaches the budget. */
-int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t budget,
+int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,
                    struct p2l_moved *moved);
 
 #endif

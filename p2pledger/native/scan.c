@@ -21,8 +21,7 @@ const char *p2l_refusal_name(int refusal)
     return NAMES[refusal >= 0 && refusal <= P2L_EMPTY ? refusal : 0];
 }
 
-/* The forms of the operations (docs/reference/protocol/transactions.md). forms.h has those of rules version 1, which
- * are done with; forms_later.h has those of all versions after it. */
+/* The schemas of the operations (docs/reference/protocol/transactions.md), as primitives/schema/forms.py lists them. */
 enum {
     FIELD_BYTES,            /* least .. most of them */
     FIELD_BYTES_OR_NOTHING, /* most, or none */
@@ -39,30 +38,15 @@ struct field {
     uint8_t span;
     uint64_t least, most;
 };
-struct form {
+/* One way to encode an operation. Those of a code stand in the order of their rules versions, and end with one whose
+ * `fields` is NULL. */
+struct schema {
     const struct field *fields;
-    size_t count; /* of the operation's own fields, without those inside others */
+    uint32_t rules_version;
+    uint16_t count; /* of the operation's own fields, without those inside others */
+    uint16_t added; /* so many at the end came with one later version; they may not all be zero or empty */
 };
-struct later_form {
-    uint32_t rules_version; /* the first that has the operation, or this form of one that stands in forms.h too */
-    struct form form;
-};
-#include "generated/forms.h"
-#include "generated/forms_later.h"
-
-/* The form of an operation under rules version 1; NULL if there is none. */
-static const struct form *first_form(uint64_t number)
-{
-    return number < sizeof FORMS / sizeof *FORMS && FORMS[number].fields != NULL ? &FORMS[number] : NULL;
-}
-
-/* The form that a later version gave it; NULL if there is none. */
-static const struct later_form *later_form(uint64_t number)
-{
-    return number < sizeof LATER_FORMS / sizeof *LATER_FORMS && LATER_FORMS[number].form.fields != NULL
-               ? &LATER_FORMS[number]
-               : NULL;
-}
+#include "generated/operation_schemas.h"
 
 /* Of an item of a list: the bytes by which it is ordered. Numbers in canonical form ascend as their bytes do. */
 struct order {
@@ -175,33 +159,48 @@ static int says_nothing(const struct p2l_reader *reader, size_t from)
                      : size == 2 && item[0] == 0xc4 && item[1] == 0;
 }
 
-/* Reads the fields of an operation, as many as it has: all those of the form, or the first `least` of them. Those behind
- * these are left out where none of them says anything. `start` is where the operation begins. */
-static int read_form(struct p2l_reader *reader, const struct form *form, uint64_t count, size_t least, size_t start)
+/* Reads the fields of the operation that begins at `start`. */
+static int read_fields(struct p2l_reader *reader, const struct schema *schema, size_t start)
 {
-    const struct field *field = form->fields;
+    const struct field *field = schema->fields;
     struct order order;
-    int told = count == least;
-    if (count != least && count != form->count)
-        return p2l_refuse(reader, P2L_BAD_FORM, start);
-    for (size_t i = 0; i < count; i++) {
+    int is_needed = schema->added == 0;
+    for (size_t left = schema->count; left > 0; left--) {
         size_t at = reader->position;
         field = read_field(reader, field, &order);
         if (field == NULL)
             return 0;
-        told |= i >= least && !says_nothing(reader, at);
+        is_needed |= left <= schema->added && !says_nothing(reader, at);
     }
-    return told ? 1 : p2l_refuse(reader, P2L_BAD_FORM, start);
+    return is_needed ? 1 : p2l_refuse(reader, P2L_BAD_FORM, start);
+}
+
+/* Reads `count` fields by the first schema that they fit. NULL leaves the refusal of the last one of that length. */
+static const struct schema *read_by_schemas(struct p2l_reader *reader, const struct schema *schema, uint64_t count,
+                                            size_t start)
+{
+    const size_t at = reader->position;
+    const int refusal = reader->refusal;
+    int was_tried = 0;
+    for (; schema->fields != NULL; schema++) {
+        if (schema->count != count)
+            continue;
+        reader->position = at;
+        reader->refusal = refusal;
+        if (read_fields(reader, schema, start))
+            return schema;
+        was_tried = 1;
+    }
+    if (!was_tried)
+        p2l_refuse(reader, P2L_BAD_FORM, start);
+    return NULL;
 }
 
 static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32_t *only_instructions)
 {
     size_t start = reader->position, at;
     uint64_t count, number;
-    uint32_t rules_version = 1;
-    const struct form *first;
-    const struct later_form *later;
-    int refusal = reader->refusal;
+    const struct schema *schema;
     if (!p2l_read_array(reader, &count))
         return 0;
     if (count == 0)
@@ -209,26 +208,19 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
     at = reader->position;
     if (!p2l_read_uint(reader, &number))
         return 0;
-    first = first_form(number);
-    later = later_form(number);
-    if (first == NULL && later == NULL)
+    if (number >= sizeof SCHEMAS / sizeof *SCHEMAS || SCHEMAS[number] == NULL)
         return p2l_refuse(reader, P2L_UNKNOWN_OPERATION, at);
-    at = reader->position;
-    if (first == NULL || !read_form(reader, first, count - 1, first->count, start)) {
-        if (later == NULL)
-            return 0;
-        reader->position = at;
-        reader->refusal = refusal;
-        if (!read_form(reader, &later->form, count - 1, first != NULL ? first->count : later->form.count, start))
-            return 0;
-        rules_version = later->rules_version;
-    }
+    schema = read_by_schemas(reader, SCHEMAS[number], count - 1, start);
+    if (schema == NULL)
+        return 0;
+    if (schema != SCHEMAS[number]) /* the bulk path reads an operation's first schema only */
+        row->plain = row->bulk = *only_instructions = 0;
     row->plain &= number <= RELEASE;
     *only_instructions &= number == INSTRUCT || number == AFFIRM || number == SETTLE;
     row->bulk &= number <= RELEASE || number == PLACE_OFFER || number == INSTRUCT || number == AFFIRM ||
                  (number == TAKE_OFFER && row->operation_count == 1);
-    if (rules_version > row->rules_version)
-        row->rules_version = rules_version;
+    if (schema->rules_version > row->rules_version)
+        row->rules_version = schema->rules_version;
     return 1;
 }
 

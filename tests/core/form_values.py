@@ -37,7 +37,7 @@ def values(form: Form, rng: random.Random) -> list[Any]:
 def value(field: Field, rng: random.Random) -> Any:
     match field:
         case Record():
-            return field.kind(*values(field.kind.form, rng))
+            return field.kind(*values(field.form, rng))
         case Row():
             return tuple(values(field.form, rng))
         case ListOf():

@@ -1,10 +1,6 @@
 """The forms of the operations: one table in p2pledger.primitives; C and the reference hold copies that must equal it.
 
 python -m tests.core.test_forms     writes the files of `written_files`; `make forms` builds, too
-
-Operations of rules version 1 stand in native/generated/forms.h and _forms.py, which are done with. An operation that is
-added says since which version it is there (`rules_version`); it gets its place in native/generated/forms_later.h and
-_forms_later.py. So does the present form of an operation that has grown (`grown`).
 """
 
 import dataclasses
@@ -20,6 +16,8 @@ import pytest
 import p2pledger
 from p2pledger import _reference
 from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransaction
+from p2pledger.primitives.chain.versions import RULES_VERSIONS
+from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.schema.forms import (
     MOST_DEPTH,
@@ -29,8 +27,10 @@ from p2pledger.primitives.schema.forms import (
     Record,
     Shape,
     fields_within,
-    first_form_of,
+    growth_of,
     operation_name,
+    schemas_of,
+    versions_within,
 )
 from tests.core import builders as b
 from tests.core import form_values
@@ -40,32 +40,6 @@ PACKAGE = Path(p2pledger.__file__).parent
 NATIVE = PACKAGE / "native"
 ORIGIN = "Generated from the forms in p2pledger/primitives by `make forms`; do not edit."
 STALE = "the forms of operations have changed: run `make forms`, which writes them for the cores and builds"
-
-
-@dataclasses.dataclass(frozen=True)
-class Form:
-    """What the cores have of an operation in one form. ``version`` is the first of the rules that has it."""
-
-    name: str
-    version: int
-    shapes: tuple[Shape, ...]
-    table: str
-
-
-def first_forms(operations: Mapping[int, type[Operation]]) -> dict[int, Form]:
-    """The forms of version 1, which never change."""
-    kinds = {code: kind for code, kind in sorted(operations.items()) if kind.rules_version == 1}
-    return {code: Form(operation_name(kind), 1, first_form_of(kind), f"FORM_{code}") for code, kind in kinds.items()}
-
-
-def later_forms(operations: Mapping[int, type[Operation]]) -> dict[int, Form]:
-    """Those that later versions brought, or gave to an operation that was there."""
-    found = {}
-    for code, kind in sorted(operations.items()):
-        if kind.grown > 1:
-            table = f"FORM_{code}" if kind.rules_version > 1 else f"GROWN_{code}"
-            found[code] = Form(operation_name(kind), kind.grown, tuple(field.shape for field in kind.form), table)
-    return found
 
 
 def c_fields(shape: Shape, depth: int = 1) -> Iterator[str]:
@@ -93,29 +67,20 @@ def c_fields(shape: Shape, depth: int = 1) -> Iterator[str]:
     yield from inside
 
 
-def c_forms(forms: Mapping[int, Form]) -> Iterator[str]:
-    for form in forms.values():
-        yield from ("", f"/* {form.name} */", f"static const struct field {form.table}[] = {{")
-        for shape in form.shapes:
-            yield from c_fields(shape)
-        yield "};"
-
-
-def header(forms: Mapping[int, Form]) -> str:
-    """The header for the C core: the forms of rules version 1."""
-    lines = [f"/* {ORIGIN} */", "", "#ifndef P2L_FORMS_H", "#define P2L_FORMS_H", *c_forms(forms)]
-    lines += ["", "static const struct form FORMS[] = {"]
-    lines += [f"    [{code}] = {{{form.table}, {len(form.shapes)}}}," for code, form in forms.items()]
-    return "\n".join([*lines, "};", "", "#endif", ""])
-
-
-def later_header(forms: Mapping[int, Form]) -> str:
-    """The same for the forms of later versions. C has no empty tables, so there is a row for code 0."""
-    lines = [f"/* {ORIGIN} */", "", "#ifndef P2L_FORMS_LATER_H", "#define P2L_FORMS_LATER_H", *c_forms(forms)]
-    lines += ["", "static const struct later_form LATER_FORMS[] = {", "    [0] = {0, {NULL, 0}},"]
-    lines += [
-        f"    [{code}] = {{{form.version}, {{{form.table}, {len(form.shapes)}}}}}," for code, form in forms.items()
-    ]
+def header(operations: Mapping[int, type[Operation]]) -> str:
+    """The tables of the C core."""
+    lines = [f"/* {ORIGIN} */", "", "#ifndef P2L_OPERATION_SCHEMAS_H", "#define P2L_OPERATION_SCHEMAS_H"]
+    for code, kind in sorted(operations.items()):
+        lines += ["", f"/* {operation_name(kind)} */"]
+        entries = []
+        for index, schema in enumerate(schemas_of(kind)):
+            name = f"FIELDS_{code}_{index}"
+            lines.append(f"static const struct field {name}[] = {{")
+            lines += [*(line for shape in schema.shapes for line in c_fields(shape)), "};"]
+            entries.append(f"{{{name}, {schema.rules_version}, {len(schema.shapes)}, {schema.added}}}")
+        lines.append(f"static const struct schema SCHEMAS_{code}[] = {{{', '.join(entries)}, {{NULL, 0, 0, 0}}}};")
+    lines += ["", "static const struct schema *const SCHEMAS[] = {"]
+    lines += [f"    [{code}] = SCHEMAS_{code}," for code in sorted(operations)]
     return "\n".join([*lines, "};", "", "#endif", ""])
 
 
@@ -126,35 +91,26 @@ def written(shape: Any) -> str:
     return f'"{shape}"' if isinstance(shape, str) else repr(shape)
 
 
-def module(forms: Mapping[int, Form]) -> str:
-    """The module for the reference: the forms of rules version 1."""
+def module(operations: Mapping[int, type[Operation]]) -> str:
+    """The table of the reference."""
     lines = [f'"""{ORIGIN}"""', "", "from typing import Any, TypeAlias", ""]
     lines += ["Shape: TypeAlias = tuple[Any, ...]", "", "# fmt: off", "# ruff: noqa: E501"]
-    lines += ["FORMS: dict[int, tuple[Shape, ...]] = {"]
-    for code, form in forms.items():
-        lines += [f"    {code}: (", *(f"        {written(shape)}," for shape in form.shapes), "    ),"]
+    lines += ["# Code -> its schemas: (first rules version, how many fields at the end were added together, shapes)."]
+    lines += ["SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {"]
+    for code, kind in sorted(operations.items()):
+        lines.append(f"    {code}: (  # {operation_name(kind)}")
+        for schema in schemas_of(kind):
+            lines.append(f"        ({schema.rules_version}, {schema.added}, (")
+            lines += [*(f"            {written(shape)}," for shape in schema.shapes), "        )),"]
+        lines.append("    ),")
     return "\n".join([*lines, "}", ""])
-
-
-def later_module(forms: Mapping[int, Form]) -> str:
-    """The same for the forms of later versions: each with the version that it came with."""
-    table = "LATER_FORMS: dict[int, tuple[int, tuple[Shape, ...]]] = {"
-    rows: list[str] = []
-    for code, form in forms.items():
-        rows += [f"    {code}: ({form.version}, (", *(f"        {written(shape)}," for shape in form.shapes), "    )),"]
-    long = ["# ruff: noqa: E501"] if any(len(row) > 120 for row in rows) else []
-    lines = [f'"""{ORIGIN}"""', "", "from p2pledger._forms import Shape", "", "# fmt: off", *long]
-    return "\n".join([*lines, *([table, *rows, "}"] if rows else [table + "}"]), ""])
 
 
 def written_files(operations: Mapping[int, type[Operation]]) -> dict[Path, str]:
     """What `make forms` writes."""
-    first, later = first_forms(operations), later_forms(operations)
     return {
-        NATIVE / "generated" / "forms.h": header(first),
-        NATIVE / "generated" / "forms_later.h": later_header(later),
-        PACKAGE / "_forms.py": module(first),
-        PACKAGE / "_forms_later.py": later_module(later),
+        NATIVE / "generated" / "operation_schemas.h": header(operations),
+        PACKAGE / "_reference" / "operation_schemas.py": module(operations),
     }
 
 
@@ -166,9 +122,11 @@ def test_the_cores_have_the_forms_of_the_operations(path: Path, text: str) -> No
 
 
 def test_every_form_is_one_that_the_cores_can_read() -> None:
-    for code, kind in OPERATIONS.items():
-        assert 0 < code < 256  # one byte of what object_id hashes
+    for kind in OPERATIONS.values():
         assert kind.form, kind
+        assert versions_within(kind.form) <= set(RULES_VERSIONS), kind
+        for field, default in zip(kind.form[::-1], growth_of(kind).defaults[::-1], strict=False):
+            field.read(Fields((default,), what=f"the default of a field added to {kind.__name__}", count=1))
         for field, depth in fields_within(kind.form):
             assert depth < MOST_DEPTH, (kind, field)
             if isinstance(field, Choice):
@@ -185,7 +143,7 @@ def test_the_attributes_of_an_operation_are_the_fields_of_its_form() -> None:
         assert [one.name for one in dataclasses.fields(kind)] == [field.name for field in kind.form], kind
         for field, _ in fields_within(kind.form):
             if isinstance(field, Record):
-                named = [inside.name for inside in field.kind.form]
+                named = [inside.name for inside in field.form]
                 assert [one.name for one in dataclasses.fields(field.kind)] == named, field.kind
 
 
@@ -222,6 +180,10 @@ def test_every_operation_is_read_alike_at_and_beyond_the_limits_of_its_form(
         assert (columns.ids, columns.data, columns.plain) == (same_columns.ids, same_columns.data, same_columns.plain)
         assert set(columns.plain) <= ({1} if kind.code <= 3 else {0, 1})
         bad = {index for index, _ in refused}
+        read = [SignedTransaction.decode(item).transaction for index, item in enumerate(items) if index not in bad]
+        needed = [max(each.needed_rules() for each in transaction.operations) for transaction in read]
+        for scanned in (columns, same_columns):
+            assert [scanned.rules_version_of(index) for index in range(scanned.count)] == needed
         assert [is_read(item) for item in items] == [index not in bad for index in range(3)], items
         for item in items[1:]:
             whole = b"\x92" + _reference.encode_batch(b.NETWORK, b.MAKER, 1, 2, [item]) + b"\xc4\x40" + bytes(64)

@@ -24,6 +24,7 @@ from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import LimitKind
@@ -33,6 +34,7 @@ from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.credit import CheckVerdict
+from p2pledger.primitives.schema.forms import growth_of
 
 HEADER = Path(p2pledger.__file__).parent / "native" / "generated" / "numbers.h"
 _STATUSES = (*Processing, *Matched, *Settlement)  # pending is 0 in the first and in the last
@@ -59,6 +61,7 @@ def rendered() -> str:
     }
     netting = {
         "NETTING_MARKET": MarketRow.kind,
+        "NETTING_MARKET_FIELDS": growth_of(MarketRow).counts[0],
         "NETTING_MEMBER": Member.kind,
         "NETTING_CYCLE": cycles.CycleRow.kind,
         "NETTING_NET": cycles.Net.kind,
@@ -69,6 +72,7 @@ def rendered() -> str:
         "DUE_PER_BLOCK": 1 + [field.name for field in fields(Parameters)].index("due_per_block"),
     }
     groups = (
+        ("The first rules version of each gate", {f"GATE_{gate.name}": gate.since for gate in Gate}),
         ("Operations", {name: kind.code for name, kind in operations.items()}),
         ("Tables of the state", {table.name: int(table) for table in Table}),
         ("Flags of assets", {f"ASSET_{flag.name}": int(flag) for flag in AssetFlag}),

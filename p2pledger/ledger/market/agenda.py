@@ -61,7 +61,7 @@ def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -
     told: list[object] = first.told
     while spent < budget:
         if in_bulk:
-            cost, settled = branch.settle_due(place.height, place.time_ms, budget - spent)
+            cost, settled = branch.settle_due(place.height, place.time_ms, budget - spent, place.rules_version)
             if cost:
                 told.append(MovedInBulk(settled))
                 spent += cost

@@ -3,6 +3,19 @@
 #ifndef P2L_NUMBERS_H
 #define P2L_NUMBERS_H
 
+/* The first rules version of each gate. */
+enum {
+    GATE_ACTIVATION_BY_OPERATION = 3,
+    GATE_VERSION_IN_GENESIS = 3,
+    GATE_VOTED_PARAMETERS = 4,
+    GATE_LONG_GENESIS_NAMES = 4,
+    GATE_STRICT_LEI = 4,
+    GATE_NEXT_OPEN_DAY_IN_REFUSAL = 4,
+    GATE_SIDES_CANCEL_VENUE_TRADE = 4,
+    GATE_FREE_VALIDATOR_REPORTS = 4,
+    GATE_CONTRACTS_KEEP_THEIR_RULES = 5,
+};
+
 /* Operations. */
 enum {
     TRANSFER = 1,
@@ -215,6 +228,7 @@ enum {
 /* Kinds of rows of netting, and what else a cycle reads. */
 enum {
     NETTING_MARKET = 1,
+    NETTING_MARKET_FIELDS = 11,
     NETTING_MEMBER = 2,
     NETTING_CYCLE = 3,
     NETTING_NET = 4,

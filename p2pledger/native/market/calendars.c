@@ -38,7 +38,8 @@ static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
     struct p2l_days weekend;
     const uint8_t *ignored;
 
-    if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) || count != (version == 1 ? 11 : 15) ||
+    if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
+        !((version == 1 && count == 11) || (version == 2 && count == 15)) ||
         !p2l_read_bytes(&reader, 32, &ignored) || !p2l_read_text(&reader, 0, 16, &ignored) ||
         !p2l_read_uint(&reader, &calendar->version) || !p2l_read_uint(&reader, &calendar->utc_offset) ||
         !read_days(&reader, 1, &numbers, &weekend) || !read_days(&reader, 1, &numbers, &calendar->holidays) ||
@@ -59,7 +60,7 @@ static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
 static int read_netting(const struct p2l_state *state, struct p2l_calendar *calendar)
 {
     uint8_t key[81] = {NETTING_MARKET};
-    uint64_t count, version, minute;
+    uint64_t minute;
     struct p2l_reader reader;
     struct p2l_span row;
 
@@ -67,7 +68,7 @@ static int read_netting(const struct p2l_state *state, struct p2l_calendar *cale
     if (p2l_state_width(state, NETTING) != sizeof key || !p2l_state_get(state, NETTING, key, &row))
         return 1;
     reader = p2l_reader_over(row);
-    if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) || !p2l_read_uint(&reader, &calendar->cycle) ||
+    if (!p2l_read_versioned(&reader, 1 + NETTING_MARKET_FIELDS) || !p2l_read_uint(&reader, &calendar->cycle) ||
         !p2l_read_uint(&reader, &calendar->netting) || !p2l_read_array(&reader, &calendar->cycle_count) ||
         calendar->cycle_count > sizeof calendar->cycle_minutes / sizeof *calendar->cycle_minutes)
         return 0;

@@ -394,16 +394,18 @@ int p2l_has_role(const struct p2l_conditions *conditions, const uint8_t *account
 
 int p2l_venue_is_on(const struct p2l_conditions *conditions, const uint8_t *venue, const uint8_t *asset)
 {
-    static const uint8_t ON[3] = {0x93, 1, 0xc3}; /* and since when */
     const uint8_t *party;
-    uint8_t key[48];
+    uint8_t key[48], head;
     struct p2l_span row;
+    struct p2l_reader reader;
     if (!p2l_holder_of(conditions->state, venue, &party))
-        return 0;
+        return -1;
     memcpy(key, asset, 16);
     memcpy(key + 16, party, 32);
-    return p2l_state_get(conditions->state, VENUES, key, &row) && row.size > sizeof ON &&
-           memcmp(row.data, ON, sizeof ON) == 0;
+    if (!p2l_state_get(conditions->state, VENUES, key, &row))
+        return 0;
+    reader = p2l_reader_over(row);
+    return p2l_read_versioned(&reader, 3) && p2l_read_head(&reader, &head) ? head == 0xc3 : -1;
 }
 
 /* Whether a permission concerns this account, party, amount and time: 1, 0, or -1 if that cannot be read. */

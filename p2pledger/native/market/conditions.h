@@ -22,7 +22,8 @@ int p2l_same_party(const struct p2l_state *state, const uint8_t *one, const uint
 
 /* Whether an account belongs to a party of this role: 1, 0, or -1 if that cannot be read. */
 int p2l_has_role(const struct p2l_conditions *conditions, const uint8_t *account, uint64_t role);
-/* Whether a venue, named by an account of its party, may bring in trades of a security. */
+/* Whether a venue, named by an account of its party, may bring in trades of a security: 1, 0, or -1 if a row
+ * cannot be read. */
 int p2l_venue_is_on(const struct p2l_conditions *conditions, const uint8_t *venue, const uint8_t *asset);
 
 /* What the rules of an asset ask of its holders. `conditions`: its row of HOLDER_RULES from the required topics on. */

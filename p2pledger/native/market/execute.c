@@ -208,7 +208,8 @@ static uint32_t target_row(struct p2l_books *books, const struct operation *oper
 /* Whether a transaction is one for this path, as far as its operations tell. */
 static int is_for_bulk(const struct execution *execution, const struct p2l_row *row)
 {
-    return row->plain || (row->bulk && execution->conditions != NULL);
+    return (row->plain || (row->bulk && execution->conditions != NULL)) &&
+           row->rules_version <= execution->place->rules_version;
 }
 
 /* Takes the transactions for this path from `start` on, as many as the window has room for, and finds what they will look at.
@@ -614,6 +615,7 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
     execution.dealings.moved = moved;
     execution.dealings.height = place->height;
     execution.dealings.time_ms = place->time_ms;
+    execution.dealings.rules_version = place->rules_version;
     execution.window.steps = steps;
     execution.books.secret = execution.memory.secret = execution.assets.secret = execution.secret;
     p2l_random((uint8_t *)execution.secret, sizeof execution.secret); /* without it the prints are no secret */

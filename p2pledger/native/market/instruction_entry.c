@@ -92,14 +92,15 @@ static int venue_may(const struct p2l_dealings *dealings, const uint8_t *venue, 
                      uint64_t kind)
 {
     return p2l_same_party(dealings->journal.state, leg->giver, leg->taker) == 0 &&
-           (kind != KIND_SECURITY || p2l_venue_is_on(dealings->conditions, venue, leg->asset));
+           (kind != KIND_SECURITY || p2l_venue_is_on(dealings->conditions, venue, leg->asset) == 1);
 }
 
-/* Whether an account has authorised a venue to instruct for it. */
-static int has_authorised(const struct p2l_state *state, const uint8_t *venue, const uint8_t *account)
+/* Adds who gives a leg. It has affirmed if the instruction is from a venue that it has authorised. */
+static int add_giver(struct p2l_journal *journal, struct p2l_instruction *row, const uint8_t *giver, int from_venue)
 {
     struct p2l_affirmation said;
-    return p2l_affirmation_read(state, venue, account, &said) == 1 && said.affirmed;
+    const int found = from_venue ? p2l_affirmation_read(journal->state, row->by, giver, &said) : 0;
+    return found >= 0 && add_participant(journal, row, giver, found && said.affirmed);
 }
 
 /* Checks and writes the legs, and adds who gives. */
@@ -117,9 +118,7 @@ static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row,
             !may_trade(journal->state, leg->giver) || !may_trade(journal->state, leg->taker) ||
             !read_kind(journal->state, leg->asset, &kinds[i]) ||
             (from_venue && !venue_may(dealings, row->by, leg, kinds[i])) ||
-            !p2l_leg_write(journal, row->id, i, leg) ||
-            !add_participant(journal, row, leg->giver,
-                             from_venue && has_authorised(journal->state, row->by, leg->giver)))
+            !p2l_leg_write(journal, row->id, i, leg) || !add_giver(journal, row, leg->giver, from_venue))
             return 0;
         memcpy(said, row->legs_digest, 32);
         memcpy(said + 33, leg->fields.data, leg->fields.size);

@@ -49,7 +49,7 @@ static int find_bound(const struct p2l_state *state, const struct p2l_conditions
     const int has_account = read_numbers(state, ACCOUNTS, account, 3, &account_flags, 1);
     const int has_asset = read_numbers(state, ASSETS, asset, 8, flags_and_kind, 2);
     const int is_authorised = p2l_affirmation_read(state, venue, account, &said);
-    int is_open, bound = VERDICT_COMMITMENT;
+    int is_open, is_on, bound = VERDICT_COMMITMENT;
 
     *available = 0;
     if (has_account < 0 || has_asset < 0 || is_authorised < 0 ||
@@ -58,8 +58,9 @@ static int find_bound(const struct p2l_state *state, const struct p2l_conditions
     is_open = time_ms < position.ends_ms;
     if (!has_account || !has_asset)
         return VERDICT_UNKNOWN;
-    if (flags_and_kind[1] == KIND_SECURITY && !p2l_venue_is_on(conditions, venue, asset))
-        return VERDICT_VENUE_OFF;
+    is_on = flags_and_kind[1] == KIND_SECURITY ? p2l_venue_is_on(conditions, venue, asset) : 1;
+    if (is_on != 1)
+        return is_on < 0 ? UNREADABLE : VERDICT_VENUE_OFF;
     if (!is_authorised && !is_open)
         return VERDICT_NOT_AUTHORISED;
     if ((account_flags & (ACCOUNT_ORDERED | ACCOUNT_EXPELLED)) || (flags_and_kind[0] & RESTRICTING))

@@ -31,14 +31,14 @@ static int keep_if(struct p2l_dealings *dealings, int is_done, size_t told)
     return is_done;
 }
 
-int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t budget,
+int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,
                    struct p2l_moved *moved)
 {
     uint64_t secret[P2L_SECRET_WORDS] = {0};
     struct p2l_books books = {.secret = secret};
     struct p2l_assets assets = {.secret = secret};
     struct p2l_dealings dealings = {.books = &books, .assets = &assets, .journal = {.state = state}, .height = height,
-                                    .time_ms = time_ms, .moved = moved};
+                                    .time_ms = time_ms, .rules_version = rules_version, .moved = moved};
     uint8_t key[41];
     int status;
     if (p2l_state_width(state, DUE) != 41 || time_ms > P2L_TIME_MAX || !next_due(&dealings, key))

@@ -87,7 +87,7 @@ static int venue_is_on(const struct p2l_dealings *dealings, const struct p2l_ins
 {
     for (int i = 0; i < count && row->origin == ORIGIN_VENUE; i++)
         if (p2l_asset_find(dealings->assets, dealings->journal.state, gifts[i].asset)->kind == KIND_SECURITY &&
-            !p2l_venue_is_on(dealings->conditions, row->by, gifts[i].asset))
+            p2l_venue_is_on(dealings->conditions, row->by, gifts[i].asset) != 1)
             return 0;
     return 1;
 }

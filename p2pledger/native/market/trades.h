@@ -19,7 +19,7 @@ struct p2l_dealings {
     struct p2l_assets *assets;
     struct p2l_journal journal;
     struct p2l_calendars calendars;
-    uint64_t height, time_ms;
+    uint64_t height, time_ms, rules_version; /* of the block */
     struct p2l_moved *moved; /* where movements are told */
 };
 

@@ -6,11 +6,11 @@ means to people. How fields make up records, and these operations, rows and mess
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import field
-from enum import IntEnum, StrEnum
+from enum import Enum, IntEnum, StrEnum
 from types import MappingProxyType
-from typing import Any, ClassVar, Final, TypeAlias
+from typing import Any, ClassVar, Final, TypeAlias, TypeVar
 
 from p2pledger.primitives.codec import U64_MAX, Fields, Value
 from p2pledger.primitives.deferred import dataclass
@@ -54,6 +54,8 @@ U32_MAX: Final = 2**32 - 1
 ANY_SIZE: Final = U32_MAX
 """The most bytes or items where nothing but the size of the whole message limits them."""
 _MOST_DIGITS: Final = 128
+_ADDED_MEMBERS: Final[dict[type[Enum], dict[str, int]]] = {}
+_Enumeration = TypeVar("_Enumeration", bound=type[Enum])
 
 Shape: TypeAlias = tuple[Any, ...]
 """A form as the cores check it: what is left of a field without its name and meaning.
@@ -65,11 +67,12 @@ Shape: TypeAlias = tuple[Any, ...]
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """One place in a form. ``name`` is the attribute that holds its value, ``since`` the rules version that added it
-    to an operation which had been there before."""
+    """One place in a schema. ``name`` is the attribute that holds its value, ``since`` the rules version that added it
+    to an existing record. ``raised`` lists the former upper limits, each with the version that lifted it."""
 
     name: str
     since: int = field(default=1, kw_only=True)
+    raised: tuple[tuple[int, int], ...] = field(default=(), kw_only=True)
 
     @property
     def shape(self) -> Shape:
@@ -78,8 +81,26 @@ class Field:
 
     @property
     def first_shape(self) -> Shape:
-        """The same in the form that the operation came with."""
-        return self.shape
+        """The shape with the limits that the field began with."""
+        return self.shape_in(1)
+
+    @property
+    def former_limits(self) -> tuple[tuple[int, int], ...]:
+        """(limit, rules version) pairs: a larger number, or more bytes or items, needs that version."""
+        return self.raised
+
+    def shape_in(self, rules_version: int) -> Shape:
+        """Return the shape with the limits of a rules version."""
+        shape = self.shape
+        limits = [limit for limit, version in self.former_limits if rules_version < version]
+        return (*shape[:2], min(shape[2], *limits), *shape[3:]) if limits else shape
+
+    def needed_rules(self, value: Any) -> int:
+        """Return the first rules version whose limits admit this value."""
+        if not (limits := self.former_limits):
+            return 1
+        size = value if isinstance(value, int) else len(value.encode() if isinstance(value, str) else value)
+        return max([version for limit, version in limits if size > limit], default=1)
 
     @property
     def reading(self) -> tuple[str, Mapping[str, int]]:
@@ -287,6 +308,26 @@ class Day(Field):
         return ("number", 0, U32_MAX)
 
 
+def added_in(rules_version: int, *names: str) -> Callable[[_Enumeration], _Enumeration]:
+    """Decorate an enumeration whose last members, ``names``, came with a later rules version.
+
+    Every operation and governance change that holds one of them then needs that version.
+    """
+
+    def decorate(kind: _Enumeration) -> _Enumeration:
+        if unknown := set(names).difference(kind.__members__):
+            raise TypeError(f"{kind.__name__} has no member {min(unknown)}")
+        _ADDED_MEMBERS.setdefault(kind, {}).update(dict.fromkeys(names, rules_version))
+        return kind
+
+    return decorate
+
+
+def added_members(kind: type[Enum]) -> Mapping[str, int]:
+    """Return the rules version of each member that ``added_in`` names."""
+    return _ADDED_MEMBERS.get(kind, {})
+
+
 @dataclass(frozen=True, slots=True)
 class Choice(Field):
     """One member of an enumeration that counts without gaps; in operations from 0."""
@@ -299,6 +340,11 @@ class Choice(Field):
     def members(self) -> tuple[IntEnum, ...]:
         """Those that may stand here."""
         return tuple([member for member in self.kind if self.last < 0 or member <= self.last])
+
+    @property
+    def former_limits(self) -> tuple[tuple[int, int], ...]:
+        added = added_members(self.kind)
+        return (*self.raised, *[(one - 1, added[one.name]) for one in self.members if one.name in added])
 
     @property
     def shape(self) -> Shape:
@@ -352,8 +398,8 @@ class Text(Field):
         return ("text", self.least, self.most)
 
     @property
-    def first_shape(self) -> Shape:
-        return ("text", self.least, self.first_most or self.most)
+    def former_limits(self) -> tuple[tuple[int, int], ...]:
+        return self.raised or (((self.first_most, self.more_since),) if self.first_most else ())
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,17 +15,20 @@ fields. `Annotated` with a kind of field (``fields.py``) is that kind.
 
 All that is hashed, signed, stored or sent by name is such a record: operations (the array `[code, field, ...]`),
 messages, rows of the state, statements. From the form come that array and the way back (here), and for operations also
-the form check of both cores (``native/generated/forms.h`` and ``_forms.py``, written anew by ``make forms``), texts for
-people (``notation/operations.py``) and their reference (docs/reference/operations.md).
+the schema check of both cores (``native/generated/operation_schemas.h`` and ``_reference/operation_schemas.py``,
+written by ``make forms``), texts for people (``notation/operations.py``) and docs/reference/operations.md.
 
 There are two ways back. ``reader_of`` judges what somebody sent. ``restorer_of`` takes what this node has written
 itself, or a certified root vouches for, and looks at nothing but the number of fields. For each record the functions
 are made once, as source that says what one would write by hand: no loop over fields is left when they run.
 
-An operation may *grow* with a later version of the rules: `since(4)` stands beside a field that version 4 added at its
-end, and `beyond(64, 4)` beside a text that had 64 bytes at most before. An operation is always written in the first
-form that holds it, so its bytes are the ones that it had; the fields that were added are left out where all have their
-defaults, which are zero or empty.
+A record may *grow* in any number of later rules versions, and keeps the bytes that it had:
+
+    memo: Annotated[str, within(0, 64), since(5)] = ""                 a field added at the end (``growth.py``)
+    name: Annotated[str, within(1, 500), beyond(64, 4), beyond(200, 5)]    a limit raised, here twice
+    @added_in(5, "AUCTION") above an enumeration                       members added at its end (``fields.py``)
+
+A record nested in an operation may raise its limits but gains no fields: add them to the operation.
 
 A field that may be absent is zero bytes long; a list is a tuple, and where it ascends, no two of its items are alike
 (records: in their first field). In operations lists and records nest at most three deep.
@@ -90,6 +93,7 @@ from p2pledger.primitives.schema.fields import (
     Weight,
     Word,
 )
+from p2pledger.primitives.schema.growth import Growth
 
 __all__ = [
     "ASCENDING",
@@ -164,12 +168,23 @@ class Record(Field):
     def shape(self) -> Shape:
         return ("record", *[field.shape for field in self.form])
 
+    def shape_in(self, rules_version: int) -> Shape:
+        if growth_of(self.kind).defaults:
+            raise TypeError(f"{self.kind.__name__} is nested in an operation, so it cannot gain fields")
+        return ("record", *[field.shape_in(rules_version) for field in self.form])
+
+    def needed_rules(self, value: Any) -> int:
+        return needed_rules_of(value)
+
     def encode(self, value: Any) -> Value:
-        return values_of(self.form, value)
+        return growth_of(self.kind).shortened(values_of(self.form, value))
 
     def read(self, fields: Fields) -> Any:
         count = len(self.form)
-        return reader_of(self.kind)(Fields(fields.array(self.name, most=count), what=self.name, count=count))
+        values = fields.array(self.name, most=count)
+        if (growth := growth_of(self.kind)).defaults:
+            values = growth.completed(values, self.name)
+        return reader_of(self.kind)(Fields(values, what=self.name, count=count))
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,6 +196,12 @@ class Row(Field):
     @property
     def shape(self) -> Shape:
         return ("record", *[field.shape for field in self.form])
+
+    def shape_in(self, rules_version: int) -> Shape:
+        return ("record", *[field.shape_in(rules_version) for field in self.form])
+
+    def needed_rules(self, value: Any) -> int:
+        return max([field.needed_rules(item) for field, item in zip(self.form, value, strict=True)])
 
     def encode(self, value: Any) -> Value:
         return tuple([field.encode(item) for field, item in zip(self.form, value, strict=True)])
@@ -207,8 +228,15 @@ class ListOf(Field):
         return ("list", self.least, self.most, self.ascending, self.item.shape)
 
     @property
-    def first_shape(self) -> Shape:
-        return ("list", self.least, self.first_most or self.most, self.ascending, self.item.shape)
+    def former_limits(self) -> tuple[tuple[int, int], ...]:
+        return self.raised or (((self.first_most, self.more_since),) if self.first_most else ())
+
+    def shape_in(self, rules_version: int) -> Shape:
+        return (*Field.shape_in(self, rules_version)[:-1], self.item.shape_in(rules_version))
+
+    def needed_rules(self, value: Any) -> int:
+        items = map(self.item.needed_rules, value) if versions_within((self.item,)) != {1} else ()
+        return max([Field.needed_rules(self, value), *items])
 
     def encode(self, value: Any) -> Value:
         return tuple([self.item.encode(item) for item in value])
@@ -289,6 +317,32 @@ def fields_within(form: Form, depth: int = 0) -> Iterator[tuple[Field, int]]:
             yield from fields_within(field.form, depth + 1)
 
 
+def versions_within(form: Form) -> set[int]:
+    """Return version 1 and the rules versions that added a field or raised a limit, at any depth of a schema."""
+    inside = [field for field, _ in fields_within(form)]
+    return {1, *[field.since for field in inside], *[version for one in inside for _, version in one.former_limits]}
+
+
+@once
+def growth_of(kind: type[Any]) -> Growth:
+    """Return the schemas that a record has had. TypeError if it grew in a way that would change its bytes."""
+    return Growth.of(kind, form_of(kind), kind.rules_version if issubclass(kind, Operation) else 1)
+
+
+@once
+def _changed_fields(kind: type[Any]) -> Form:
+    return tuple([field for field in form_of(kind) if versions_within((field,)) != {1}])
+
+
+def needed_rules_of(record: Any) -> int:
+    """Return the first rules version whose fields and limits hold the values of a record."""
+    needed = 1
+    for field in _changed_fields(type(record)):
+        value = getattr(record, field.name)
+        needed = max(needed, field.since if value else 1, field.needed_rules(value))
+    return needed
+
+
 # From annotations -----------------------------------------------------------------------------------------------------
 
 
@@ -311,13 +365,13 @@ def within(least: int, most: int) -> _Mark:
 
 
 def since(rules_version: int) -> _Mark:
-    """The field was added to its operation by this rules version. It has a default, which is zero or empty."""
+    """The field was added to its record by this rules version. It has a default, which is zero or empty."""
     return _Mark((("since", rules_version),))
 
 
 def beyond(first_most: int, rules_version: int) -> _Mark:
-    """A text of more than ``first_most`` bytes, or a list of more items, needs this rules version."""
-    return _Mark((("first_most", first_most), ("more_since", rules_version)))
+    """A number above ``first_most``, or more bytes or items, needs this rules version. A field may have several."""
+    return _Mark((("raised", (first_most, rules_version)),))
 
 
 def up_to(last: IntEnum) -> _Mark:
@@ -355,7 +409,13 @@ def _field(hint: Any, name: str, *, is_item: bool = False) -> Field:
         field = _plain_field(hint, _item_name(hint) if is_item else name)
     else:
         field = replace(given, name=given.name if is_item else name)
-    return replace(field, **{name: value for mark in marks if isinstance(mark, _Mark) for name, value in mark.said})
+    said = [pair for mark in marks if isinstance(mark, _Mark) for pair in mark.said]
+    attributes = dict(said)
+    if raised := sorted([value for name, value in said if name == "raised"]):
+        attributes["raised"] = (*field.raised, *raised)
+        if isinstance(field, Text | ListOf):
+            attributes["first_most"], attributes["more_since"] = raised[0]
+    return replace(field, **attributes)
 
 
 def _item_name(hint: Any) -> str:
@@ -402,13 +462,23 @@ def function_of(kind: type[Any], source: str, **names: Any) -> Any:
     """A function for the records of a kind, from one expression of Python.
 
     In ``source`` `{written}` is what is encoded for the fields of the record `self`, each followed by a comma, and
-    `{first}` the same without those that later rules have added. ``names`` are what else it speaks of.
+    `{first}` the same without those that later rules have added. `{numbered}` is the array of the earliest schema that
+    holds the record: its number, counted from 1, and its fields. ``names`` are the other names that ``source`` uses.
     """
     form = form_of(kind)
+    if "{numbered}" in source:
+        counts = growth_of(kind).counts
+        array = f"(1, {_all_written(form[: counts[0]], 'self', names)})"
+        for number, (start, end) in enumerate(pairwise(counts), 2):
+            is_set = [f"self.{one.name}{' is not None' * isinstance(one, Maybe)}" for one in form[start:end]]
+            array = f"({number}, {_all_written(form[:end], 'self', names)}) if {' or '.join(is_set)} else {array}"
+        source = source.replace("{numbered}", array)
     if "{first}" in source:
         first = tuple([part for part in form if part.since == 1])
         source = source.replace("{first}", _all_written(first, "self", names))
-    return eval(source.replace("{written}", _all_written(form, "self", names)), names)
+    if "{written}" in source:
+        source = source.replace("{written}", _all_written(form, "self", names))
+    return eval(source, names)
 
 
 @once
@@ -430,11 +500,13 @@ def _read_and_checked(read: Callable[[Fields], Any], fields: Fields) -> Any:
 
 @once
 def restorer_of(kind: type[Any]) -> Callable[..., Any]:
-    """Makes a record from its encoded values, which this node has written itself."""
+    """Makes a record from its encoded values in any of its schemas, which this node has written itself."""
     names: dict[str, Any] = {}
     form = form_of(kind)
     given = [f"_{at}" for at in range(len(form))]
     values = [_restored(field, name, names) for field, name in zip(form, given, strict=True)]
+    for at, default in enumerate(growth_of(kind).defaults, growth_of(kind).counts[0]):
+        given[at] += f"={default!r}"
     return function_that_makes(kind, given, values, names)
 
 
@@ -459,7 +531,8 @@ def _written(field: Field, of: str, names: dict[str, Any]) -> str:
         case Word():
             return f"'' + {of}"
         case Record():
-            return f"({_all_written(field.form, of, names)})"
+            whole, growth = f"({_all_written(field.form, of, names)})", growth_of(field.kind)
+            return f"{_named(growth.shortened, names)}({whole})" if growth.defaults else whole
         case ListOf():
             item = _written(field.item, "item", names)
             return of if item == "item" else f"tuple([{item} for item in {of}])"
@@ -551,7 +624,8 @@ class Operation(Formed):
     """Base of the operations. ``code`` is the first field of the encoded array, ``form`` says the others.
 
     ``rules_version`` is the first version of the rules that has the operation, ``grown`` the one that gave it its
-    present form.
+    present schema. Each operation of the ledger states its own ``rules_version``, or ``OPERATIONS`` refuses it; the
+    inherited value only serves subclasses in users' programs.
     """
 
     code: ClassVar[int]
@@ -568,12 +642,11 @@ class Operation(Formed):
             return {}
         write = function_of(cls, "lambda self: (_code, {written})", _code=cls.code)
         said = {"values": write, "read": staticmethod(reader_of(cls)), "complete": staticmethod(Operation.complete)}
-        added = added_values(cls)
-        if added:
-            size = 1 + len(cls.form)
-            said["values"] = lambda self: _without(write(self), added)
-            said["complete"] = staticmethod(lambda values: _completed(values, added, size, operation_name(cls)))
-        return {**said, "grown": grown_since(cls)}
+        growth = growth_of(cls)
+        if growth.defaults:
+            said["values"] = lambda self: growth.shortened(write(self))
+            said["complete"] = staticmethod(partial(growth.completed, what=operation_name(cls), skip=1))
+        return {**said, "grown": max(cls.rules_version, *versions_within(cls.form))}
 
     def values(self) -> tuple[Value, ...]:
         """The array that is encoded."""
@@ -593,13 +666,7 @@ class Operation(Formed):
         """The rules version that a block needs to hold this operation."""
         if self.grown == self.rules_version:
             return self.rules_version
-        added = any(getattr(self, field.name) for field in self.form if field.since > self.rules_version)
-        longer = any(
-            _length(getattr(self, field.name)) > field.first_most
-            for field in self.form
-            if isinstance(field, Text | ListOf) and field.first_most
-        )
-        return self.grown if added or longer else self.rules_version
+        return max(self.rules_version, needed_rules_of(self))
 
     @classmethod
     def read(cls, fields: Fields) -> Self:
@@ -607,40 +674,31 @@ class Operation(Formed):
         return cls(*read_fields(cls.form, fields))
 
 
-def _length(value: str | tuple[Any, ...]) -> int:
-    """What the limits of a text or a list count: bytes, or items."""
-    return len(value.encode() if isinstance(value, str) else value)
-
-
-def grown_since(kind: type[Operation]) -> int:
-    """The rules version that an operation in its present form needs."""
-    added = [max(field.since, field.more_since if isinstance(field, Text | ListOf) else 1) for field in form_of(kind)]
-    return max([kind.rules_version, *added])
-
-
 def first_form_of(kind: type[Operation]) -> tuple[Shape, ...]:
-    """What the cores check of an operation that needs no later rules than those that it came with."""
-    return tuple([field.first_shape for field in form_of(kind) if field.since <= kind.rules_version])
+    """Return the shapes of an operation in the rules version that introduced it."""
+    return schemas_of(kind)[0].shapes
 
 
-def added_values(kind: type[Operation]) -> tuple[Value, ...]:
-    """What stands for the defaults of the fields that later rules have added, in their order."""
-    defaults = {one.name: one.default for one in fields(kind)}
-    return tuple([field.encode(defaults[field.name]) for field in form_of(kind) if field.since > kind.rules_version])
+@dataclass(frozen=True, slots=True)
+class Schema:
+    """One way to encode an operation, valid from ``rules_version`` on. Its last ``added`` fields came with one later
+    version, and may not all be zero or empty."""
+
+    rules_version: int
+    shapes: tuple[Shape, ...]
+    added: int
 
 
-def _without(values: tuple[Value, ...], added: tuple[Value, ...]) -> tuple[Value, ...]:
-    """Without the fields that were added, where all have their defaults."""
-    return values[: -len(added)] if values[-len(added) :] == added else values
-
-
-def _completed(values: tuple[Value, ...], added: tuple[Value, ...], size: int, what: str) -> tuple[Value, ...]:
-    """With the fields that were added. PeerFault where they stand there, though they say nothing."""
-    if len(values) == size - len(added):
-        return (*values, *added)
-    if len(values) == size and values[-len(added) :] == added:
-        raise PeerFault(f"{what} is not written in the first form that holds it", code="malformed")
-    return values
+def schemas_of(kind: type[Operation]) -> tuple[Schema, ...]:
+    """Return the table by which both cores scan an operation: the first schema that fits gives its rules version."""
+    form, counts = form_of(kind), growth_of(kind).counts
+    found: dict[tuple[Shape, ...], Schema] = {}
+    for version in sorted({max(version, kind.rules_version) for version in versions_within(form)}):
+        for before, count in pairwise((counts[0], *counts)):
+            if all(field.since <= version for field in form[:count]):
+                shapes = tuple([field.shape_in(version) for field in form[:count]])
+                found.setdefault(shapes, Schema(version, shapes, count - before))
+    return tuple(found.values())
 
 
 def operation_name(kind: type[Operation]) -> str:

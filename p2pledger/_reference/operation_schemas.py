@@ -1,0 +1,1015 @@
+"""Generated from the forms in p2pledger/primitives by `make forms`; do not edit."""
+
+from typing import Any, TypeAlias
+
+Shape: TypeAlias = tuple[Any, ...]
+
+# fmt: off
+# ruff: noqa: E501
+# Code -> its schemas: (first rules version, how many fields at the end were added together, shapes).
+SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
+    1: (  # transfer
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    2: (  # lock
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 32, 32),
+        )),
+    ),
+    3: (  # release
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 32, 32),
+        )),
+    ),
+    4: (  # issue
+        (1, 0, (
+            ("bytes", 16, 16),
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    5: (  # redeem
+        (1, 0, (
+            ("bytes", 16, 16),
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    6: (  # define
+        (1, 0, (
+            ("bytes", 16, 16),
+            ("number", 0, 1),
+            ("number", 0, 18),
+            ("bytes", 32, 32),
+            ("text", 1, 64),
+        )),
+        (4, 0, (
+            ("bytes", 16, 16),
+            ("number", 0, 1),
+            ("number", 0, 18),
+            ("bytes", 32, 32),
+            ("text", 1, 200),
+        )),
+    ),
+    7: (  # open
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("policy",),
+        )),
+    ),
+    8: (  # set_policy
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("policy",),
+        )),
+    ),
+    9: (  # pay
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    10: (  # stake
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 16, 16),
+            ("bytes", 32, 32),
+        )),
+    ),
+    11: (  # unstake
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    12: (  # set_finality
+        (1, 0, (
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    13: (  # set_validators
+        (1, 0, (
+            ("number", 0, 18446744073709551615),
+            ("list", 1, 1024, True, ("record", ("bytes", 32, 32), ("number", 1, 4294967295), ("text", 0, 64))),
+            ("list", 1, 1024, True, ("record", ("bytes", 32, 32), ("bytes", 64, 64))),
+        )),
+    ),
+    14: (  # report
+        (1, 0, (
+            ("bytes", 1, 1024),
+            ("bytes", 1, 1024),
+        )),
+    ),
+    15: (  # activate_rules
+        (3, 0, (
+            ("number", 1, 4294967295),
+            ("number", 0, 18446744073709551615),
+            ("list", 1, 1024, True, ("record", ("bytes", 32, 32), ("bytes", 64, 64))),
+        )),
+    ),
+    18: (  # withdraw_proposal
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    20: (  # propose
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("text", 1, 200),
+            ("list", 1, 8, False, ("record", ("text", 1, 32), ("list", 1, 64, False, ("bytes", 1, 4096)))),
+            ("number", 0, 4611686018427387904),
+        )),
+    ),
+    21: (  # cast_vote
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("list", 0, 9, False, ("number", 0, 8)),
+        )),
+    ),
+    22: (  # decree
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("text", 1, 200),
+            ("list", 1, 64, False, ("bytes", 1, 4096)),
+        )),
+    ),
+    23: (  # port_account
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("policy",),
+            ("bytes or nothing", 32),
+        )),
+    ),
+    24: (  # port_holding
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 32, 32),
+        )),
+    ),
+    25: (  # attest_latency
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+            ("number", 1, 86400000),
+        )),
+    ),
+    26: (  # set_recovery
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("list", 0, 8, True, ("bytes", 32, 32)),
+            ("number", 0, 8),
+            ("number", 1, 2160),
+            ("switch",),
+        )),
+    ),
+    27: (  # start_recovery
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("list", 1, 8, True, ("bytes", 32, 32)),
+            ("policy",),
+            ("switch",),
+        )),
+    ),
+    28: (  # order_recovery
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("policy",),
+            ("bytes", 32, 32),
+            ("number", 72, 2160),
+        )),
+    ),
+    29: (  # cancel_recovery
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+            ("list", 1, 8, True, ("bytes", 32, 32)),
+        )),
+    ),
+    32: (  # register_party
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("text", 1, 64),
+            ("text", 0, 20),
+            ("text", 2, 2),
+            ("list", 1, 10, True, ("number", 0, 10)),
+        )),
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("text", 1, 200),
+            ("text", 0, 20),
+            ("text", 2, 2),
+            ("list", 1, 10, True, ("number", 0, 10)),
+        )),
+    ),
+    33: (  # register_account
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 2),
+            ("number", 0, 2),
+            ("bytes or nothing", 32),
+        )),
+    ),
+    34: (  # allocate
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    35: (  # set_permission
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 32),
+            ("number", 0, 1),
+            ("number", 0, 10),
+            ("bytes or nothing", 32),
+            ("list", 1, 64, True, ("number", 1, 65535)),
+            ("text", 0, 6),
+            ("bytes or nothing", 4),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    36: (  # drop_permission
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 32),
+        )),
+    ),
+    37: (  # describe
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 1),
+            ("text", 6, 6),
+            ("text", 0, 4),
+            ("text", 1, 16),
+            ("text", 3, 3),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("text", 1, 64),
+            ("list", 0, 16, False, ("bytes", 32, 32)),
+        )),
+    ),
+    38: (  # set_status
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 1),
+        )),
+    ),
+    39: (  # accredit
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    40: (  # set_venue
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 32, 32),
+            ("switch",),
+        )),
+    ),
+    41: (  # set_holder_rules
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("list", 0, 8, True, ("text", 1, 16)),
+            ("list", 0, 8, True, ("text", 1, 16)),
+            ("list", 0, 256, True, ("text", 2, 2)),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 1000000),
+        )),
+    ),
+    42: (  # trust_issuer
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("bytes", 32, 32),
+            ("switch",),
+        )),
+    ),
+    43: (  # issue_claim
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("text", 0, 64),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    44: (  # revoke_claim
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+        )),
+    ),
+    45: (  # post_draft
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("list", 1, 32, False, ("bytes", 1, 32768)),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    46: (  # sign_draft
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    47: (  # execute_draft
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    48: (  # decline_draft
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("text", 0, 200),
+        )),
+    ),
+    50: (  # instruct
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 1),
+            ("bytes or nothing", 32),
+            ("text", 0, 35),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("text", 0, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 1, 2048),
+            ("list", 0, 600, False, ("record", ("bytes", 32, 32), ("bytes", 32, 32), ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
+        )),
+    ),
+    51: (  # add_legs
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 2048),
+            ("list", 1, 600, False, ("record", ("bytes", 32, 32), ("bytes", 32, 32), ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
+        )),
+    ),
+    52: (  # affirm
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    53: (  # set_hold
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("switch",),
+        )),
+    ),
+    54: (  # cancel
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    55: (  # lock_instruction
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    56: (  # settle
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    57: (  # place_offer
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 1, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("bytes or nothing", 32),
+        )),
+    ),
+    58: (  # take_offer
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 1, 18446744073709551615),
+        )),
+    ),
+    59: (  # withdraw_offer
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    60: (  # set_calendar
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("number", 0, 2880),
+            ("list", 0, 6, True, ("number", 0, 6)),
+            ("list", 0, 1024, True, ("number", 0, 4294967295)),
+            ("number", 0, 1439),
+            ("number", 0, 1440),
+            ("number", 0, 1439),
+            ("number", 0, 1),
+        )),
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("number", 0, 2880),
+            ("list", 0, 6, True, ("number", 0, 6)),
+            ("list", 0, 4096, True, ("number", 0, 4294967295)),
+            ("number", 0, 1439),
+            ("number", 0, 1440),
+            ("number", 0, 1439),
+            ("number", 0, 1),
+        )),
+        (4, 3, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("number", 0, 2880),
+            ("list", 0, 6, True, ("number", 0, 6)),
+            ("list", 0, 4096, True, ("number", 0, 4294967295)),
+            ("number", 0, 1439),
+            ("number", 0, 1440),
+            ("number", 0, 1439),
+            ("number", 0, 1),
+            ("list", 0, 1024, True, ("number", 0, 4294967295)),
+            ("list", 0, 1024, True, ("record", ("number", 0, 4294967295), ("number", 0, 1439), ("number", 0, 1440))),
+            ("list", 0, 256, True, ("record", ("number", 0, 18446744073709551615), ("number", 0, 2880))),
+        )),
+    ),
+    61: (  # authorise_venue
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("switch",),
+        )),
+    ),
+    62: (  # close_day
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("number", 0, 4294967295),
+            ("text", 1, 100),
+        )),
+    ),
+    63: (  # reopen_day
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("number", 0, 4294967295),
+        )),
+    ),
+    65: (  # authorise_money
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 1),
+            ("bytes or nothing", 16),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 32),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    66: (  # attest
+        (1, 0, (
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 32, 32),
+        )),
+    ),
+    67: (  # pay_across
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("switch",),
+        )),
+    ),
+    68: (  # release_payment
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    69: (  # cancel_payment
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    70: (  # quarantine
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("switch",),
+            ("bytes", 32, 32),
+        )),
+        (4, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("switch",),
+            ("bytes", 32, 32),
+            ("number", 0, 1),
+        )),
+    ),
+    71: (  # set_payment_policy
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("text", 3, 3),
+            ("switch",),
+        )),
+    ),
+    72: (  # agree_link
+        (1, 0, (
+            ("bytes", 4, 4),
+            ("bytes", 4, 4),
+            ("bytes", 12, 12),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    73: (  # end_link
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 4, 4),
+            ("bytes", 4, 4),
+            ("bytes", 12, 12),
+        )),
+    ),
+    74: (  # cross
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 4, 4),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 16, 16),
+        )),
+    ),
+    75: (  # reconcile
+        (1, 0, (
+            ("bytes", 16, 16),
+            ("number", 0, 4294967295),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 32, 32),
+        )),
+    ),
+    80: (  # order
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 4),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("list", 0, 5, False, ("number", 0, 4)),
+            ("switch",),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 32),
+        )),
+    ),
+    81: (  # appeal
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    82: (  # open_escrow
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 32, 32),
+            ("list", 0, 16, True, ("bytes", 32, 32)),
+            ("number", 0, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("bytes or nothing", 32),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    83: (  # fulfil_escrow
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("list", 0, 16, True, ("bytes", 32, 32)),
+            ("bytes", 0, 256),
+        )),
+    ),
+    84: (  # return_escrow
+        (1, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    85: (  # announce_action
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 2),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("text", 0, 16),
+            ("number", 0, 2),
+            ("number", 0, 20000000000),
+            ("number", 0, 100000),
+            ("number", 0, 100000),
+            ("number", 0, 4294967295),
+        )),
+    ),
+    86: (  # withdraw_action
+        (4, 0, (
+            ("bytes", 32, 32),
+        )),
+    ),
+    87: (  # fund_action
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    88: (  # agree_contract
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 1, 4096),
+            ("list", 0, 4, False, ("bytes", 32, 32)),
+            ("number", 0, 10000),
+        )),
+    ),
+    89: (  # secure_contract
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    90: (  # release_collateral
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    91: (  # exercise_contract
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    92: (  # end_contract
+        (4, 0, (
+            ("bytes", 32, 32),
+        )),
+    ),
+    93: (  # publish_value
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 64),
+            ("number", 0, 4294967295),
+            ("text", 1, 44),
+        )),
+    ),
+    94: (  # service_bond
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 1, 4096),
+            ("number", 1, 30),
+            ("number", 0, 2),
+            ("list", 0, 4, False, ("bytes", 32, 32)),
+            ("number", 0, 10000),
+        )),
+    ),
+    95: (  # agree_margin
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("text", 0, 64),
+            ("list", 0, 16, False, ("record", ("bytes", 16, 16), ("number", 0, 20000000000))),
+        )),
+    ),
+    96: (  # set_netting
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("number", 0, 2),
+            ("list", 0, 96, True, ("number", 0, 1439)),
+            ("bytes or nothing", 16),
+            ("bytes or nothing", 32),
+            ("list", 0, 16, False, ("record", ("bytes", 16, 16), ("number", 0, 20000000000))),
+            ("list", 0, 4, False, ("bytes", 32, 32)),
+            ("number", 0, 10000),
+        )),
+    ),
+    97: (  # join_market
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 1, 4294967295),
+        )),
+    ),
+    98: (  # post_cover
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    99: (  # withdraw_cover
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    100: (  # close_cycle
+        (4, 0, (
+            ("text", 1, 16),
+            ("number", 1, 4294967295),
+        )),
+    ),
+    101: (  # declare_default
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+        )),
+    ),
+    102: (  # leave_market
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+        )),
+    ),
+    104: (  # agree_repo_terms
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("list", 1, 16, False, ("record", ("bytes", 16, 16), ("number", 0, 20000000000))),
+            ("list", 1, 4, False, ("bytes", 32, 32)),
+            ("number", 0, 10000),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 30),
+            ("number", 0, 20000000000),
+            ("number", 360, 365),
+            ("text", 0, 16),
+        )),
+    ),
+    105: (  # open_repo
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 2),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 20000000000),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("number", 0, 1),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    106: (  # move_repo_margin
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("switch",),
+        )),
+    ),
+    107: (  # reprice_repo
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("number", 0, 1),
+        )),
+    ),
+    108: (  # substitute_repo
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    109: (  # change_repo_rate
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("number", 0, 20000000000),
+            ("number", 0, 4294967295),
+        )),
+    ),
+    110: (  # roll_repo
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("number", 0, 4294967295),
+        )),
+    ),
+    111: (  # end_repo
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("number", 0, 4294967295),
+            ("bytes or nothing", 32),
+            ("switch",),
+        )),
+    ),
+    112: (  # deliver_repo_part
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    113: (  # pair_off_repos
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    114: (  # novate_repo
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    115: (  # close_out_repos
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("list", 0, 32, True, ("record", ("bytes", 16, 16), ("text", 1, 44))),
+            ("switch",),
+        )),
+    ),
+    116: (  # set_limit
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 3),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    117: (  # end_limit
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 3),
+            ("bytes", 16, 16),
+        )),
+    ),
+    118: (  # commit_units
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("text", 0, 16),
+        )),
+    ),
+    119: (  # reserve_units
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("text", 0, 16),
+        )),
+    ),
+    120: (  # release_units
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    123: (  # set_fail_rules
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("bytes", 16, 16),
+            ("list", 1, 4, False, ("bytes", 32, 32)),
+            ("list", 1, 32, False, ("record", ("text", 1, 24), ("number", 0, 20000000000), ("text", 0, 6))),
+            ("list", 0, 1000, False, ("record", ("bytes", 16, 16), ("text", 0, 24))),
+            ("number", 0, 20000000000),
+            ("number", 0, 10000),
+            ("number", 0, 20),
+            ("number", 0, 1440),
+        )),
+    ),
+    124: (  # authorise_penalties
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    125: (  # allow_partial
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("switch",),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    126: (  # settle_part
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    127: (  # allocate_block
+        (4, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("list", 1, 128, False, ("record", ("bytes", 32, 32), ("number", 0, 18446744073709551615))),
+            ("list", 0, 16, False, ("bytes", 32, 32)),
+        )),
+    ),
+}

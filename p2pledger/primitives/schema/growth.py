@@ -1,0 +1,67 @@
+"""How a record gains fields in later rules versions without changing the bytes that it had.
+
+Added fields stand at the end, in the order of their versions, and default to zero or empty. A record is written in its
+*earliest* schema that holds its values: it ends with the last version's group of fields that are not all defaults.
+
+    fields  a  b  | c since(4)  | d since(5)  e since(5)
+    (1, 2, 0, 0, 0)  is written  [1, 2]
+    (1, 2, 7, 0, 0)              [1, 2, 7]
+    (1, 2, 0, 0, 9)              [1, 2, 0, 0, 9]
+
+Every other length, and a last group of defaults, is malformed, so each value has one encoding.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Sequence
+from typing import Any
+
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.schema.fields import Field
+
+
+@dataclass(frozen=True, slots=True)
+class Growth:
+    """``counts``: the number of fields in each schema of a record, ascending. ``defaults``: the encoded defaults of all
+    fields after the first schema, so it is empty for a record that has not grown."""
+
+    counts: tuple[int, ...]
+    defaults: tuple[Value, ...]
+
+    @classmethod
+    def of(cls, kind: type[Any], form: Sequence[Field], first_version: int) -> Growth:
+        """Return the growth of a dataclass. TypeError if its added fields break the rules above."""
+        versions = [max(field.since, first_version) for field in form]
+        if versions != sorted(versions):
+            raise TypeError(f"{kind.__name__}: added fields must stand at the end, in the order of their versions")
+        counts = tuple([sum(one <= version for one in versions) for version in sorted({first_version, *versions})])
+        added = form[counts[0] :]
+        given = {one.name: one.default for one in dataclasses.fields(kind)} if added else {}
+        for field in added:
+            if given[field.name] is dataclasses.MISSING or field.encode(given[field.name]):
+                raise TypeError(f"{kind.__name__}.{field.name} was added, so its default must be zero or empty")
+        return cls(counts, tuple([field.encode(given[field.name]) for field in added]))
+
+    def shortened(self, values: tuple[Value, ...]) -> tuple[Value, ...]:
+        """Cut an array that ends with all fields down to the earliest schema that holds it."""
+        for count in self.counts[:-1]:
+            omitted = self.counts[-1] - count
+            if values[-omitted:] == self.defaults[-omitted:]:
+                return values[:-omitted]
+        return values
+
+    def completed(self, values: tuple[Value, ...], what: str, skip: int = 0) -> tuple[Value, ...]:
+        """Append the omitted defaults to an array whose fields follow ``skip`` other items.
+
+        PeerFault ``malformed`` if an earlier schema holds it. An array of no schema's length is left to its reader.
+        """
+        count = len(values) - skip
+        if count not in self.counts:
+            return values
+        whole = values + self.defaults[count - self.counts[0] :]
+        if len(self.shortened(whole)) != len(values):
+            raise PeerFault(f"{what} is not written in the first form that holds it", code="malformed")
+        return whole
