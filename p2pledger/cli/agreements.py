@@ -316,10 +316,14 @@ def _projected(line: ContractLine, assumed: Observed, calendars: dict[str, Busin
     from p2pledger.contracts.running import State
     from p2pledger.contracts.terms import Terms
     from p2pledger.contracts.types import contract_of
+    from p2pledger.primitives.market.contracts import AgreeContract
 
     terms = Terms.decode(line.terms)
     told = replace(assumed, events=(Unplanned(line.exercised, "XD"),) if line.exercised else ())
-    return contract_of(terms, told, is_open=calendars.get(terms.calendar)).project(State.decode(line.state))
+    contract = contract_of(
+        terms, told, 0, calendars.get(terms.calendar), line.rules_version or AgreeContract.rules_version
+    )
+    return contract.project(State.decode(line.state))
 
 
 def _month(moment: int) -> str:

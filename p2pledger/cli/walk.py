@@ -28,7 +28,7 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
-from p2pledger.primitives.chain.work import COSTS
+from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.hashing import SEAL_TAG
 from p2pledger.primitives.keys import verify
@@ -106,7 +106,8 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
                 if checked.rules_version > block.header.protocol_version:
                     raise PeerFault(f"the rules of its batch {digest.hex()} are not in force", code="bad_batch")
                 columns.append(checked)
-            size_bytes, works = sum(len(each.data) for each in columns), (sum(each.work(COSTS)) for each in columns)
+            costs = costs_in(block.header.protocol_version)
+            size_bytes, works = sum(len(each.data) for each in columns), (sum(each.work(costs)) for each in columns)
             if why := block_limits(outcome.version).exceeded_by(len(columns), size_bytes, works):
                 raise PeerFault(f"it exceeds the capacity in force: {why}", code="bad_block")
             certificate = None

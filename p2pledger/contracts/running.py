@@ -27,6 +27,7 @@ from p2pledger.contracts.moments import Cycle, later
 from p2pledger.contracts.observed import NOTHING, Observed
 from p2pledger.contracts.schedules import CALENDARS, BusinessDays, opened
 from p2pledger.contracts.terms import Terms
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
@@ -196,11 +197,14 @@ class Contract:
 
     ``until``: nothing that was agreed for a later moment is looked at; 0 for no such limit. ``is_open`` tells the
     business days, if ``terms.calendar`` is not one that everybody knows. ``contract_of`` makes one from terms.
+
+    Schedule, day count and payoffs follow ``rules_version``; code that differs by version asks ``has``. Cached
+    functions such as ``cyclic`` and ``clock_of`` take the answer as an argument, so that it is part of their key.
     """
 
     __slots__ = (
         "_bought", "_until", "agenda", "family", "fee_rate", "has_base", "observed", "parts", "per_year",
-        "sign", "terms", "tick",
+        "rules_version", "sign", "terms", "tick",
     )  # fmt: skip
 
     def __init__(
@@ -211,8 +215,10 @@ class Contract:
         until: int = 0,
         is_open: BusinessDays | None = None,
         parts: tuple[Contract, ...] = (),
+        rules_version: int = NEWEST_RULES,
     ) -> None:
         self.terms = terms
+        self.rules_version = rules_version
         self.family = family
         self.observed = observed
         self.parts = parts
@@ -236,6 +242,10 @@ class Contract:
         if terms.terminationDate is not None:
             del self.agenda[self._first("TD", len(self.agenda)) + 1 :]
         self._bought = 0 if terms.purchaseDate is None else self._first("PRD", 0)
+
+    def has(self, gate: Gate) -> bool:
+        """Return whether the rules version of this contract has a difference."""
+        return gate.applies(self.rules_version)
 
     def _first(self, type_: str, otherwise: int) -> int:
         return next((place for place, due in enumerate(self.agenda) if due.type == type_), otherwise)

@@ -20,6 +20,7 @@ from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin, get_t
 from p2pledger.contracts.day_counts import CONVENTIONS
 from p2pledger.contracts.decimals import ONE, number_of, number_text
 from p2pledger.contracts.moments import Cycle, cycle_of, moment_of, moment_text
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -118,6 +119,8 @@ _TYPES: Final = (
 )  # fmt: skip
 _ROLES: Final = ("RPA", "RPL", "RFL", "PFL", "RF", "PF", "BUY", "SEL")
 _SHIFTS: Final = ("NOS", "SCF", "SCMF", "CSF", "CSMF", "SCP", "SCMP", "CSP", "CSMP")
+LATER_TERMS: Final[Mapping[str, int]] = {}
+"""The rules version of each term (`name`) and choice (`name=CHOICE`) that came after contracts themselves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,6 +255,16 @@ class Terms:
         """What was agreed: the name of each term that has another value than it had by itself."""
         return {name: value for name, default in _defaults() if (value := getattr(self, name)) != default}
 
+    def needed_rules(self) -> int:
+        """Return the first rules version that knows all these terms, and those of the contracts inside."""
+        versions = [each.terms.needed_rules() for each in self.contractStructure if each.terms is not None]
+        for key, version in LATER_TERMS.items():
+            name, _, choice = key.partition("=")
+            value = getattr(self, name)
+            if choice in (value if KINDS[name].is_list else (value,)) if choice else name in self.given:
+                versions.append(version)
+        return max(versions, default=FIRST_RULES)
+
     def referred(self, role: str) -> tuple[Reference, ...]:
         """What plays a role in this contract."""
         return tuple(each for each in self.contractStructure if each.role == role)
@@ -269,13 +282,13 @@ class Terms:
         return tuple((name, _written(name, value)) for name, value in sorted(self.given.items()))
 
     @classmethod
-    def decode(cls, data: bytes) -> Terms:
-        """The terms of canonical bytes. PeerFault for all others."""
+    def decode(cls, data: bytes, rules_version: int = NEWEST_RULES) -> Terms:
+        """The terms of canonical bytes. PeerFault for all others, and for terms that this rules version lacks."""
         values = decode(data, limit_bytes=LIMIT_BYTES, what="contract")
         try:
             version, texts = values
             terms = cls.read(_named(texts))
-            if version != _VERSION or terms.encode() != data:
+            if version != _VERSION or terms.encode() != data or terms.needed_rules() > rules_version:
                 raise ValueError("a shorter form exists, or another version")
         except (ValueError, TypeError, AttributeError, InvalidInput) as error:
             raise PeerFault("the terms of a contract are not canonical", why=str(error), code="malformed") from None

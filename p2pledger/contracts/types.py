@@ -11,6 +11,7 @@ from p2pledger.contracts.observed import NOTHING, Observed
 from p2pledger.contracts.running import Contract, Family
 from p2pledger.contracts.schedules import BusinessDays
 from p2pledger.contracts.terms import Terms
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["FAMILIES", "contract_of", "lint"]
@@ -38,16 +39,23 @@ FAMILIES: Final[dict[str, Family]] = {
 
 
 def contract_of(
-    terms: Terms, observed: Observed = NOTHING, until: int = 0, is_open: BusinessDays | None = None
+    terms: Terms,
+    observed: Observed = NOTHING,
+    until: int = 0,
+    is_open: BusinessDays | None = None,
+    rules_version: int = NEWEST_RULES,
 ) -> Contract:
-    """The contract, with all that runs inside it. InvalidInput names the first term that is missing or contradicts."""
+    """The contract, with all that runs inside it. InvalidInput names the first term that is missing or contradicts.
+
+    ``rules_version``: the ledger keeps a contract on the version under which it was agreed.
+    """
     for fault in faults_of(terms):
         if fault.is_fatal:
             what = f"{fault.term} {fault.what}"
             raise InvalidInput(what, where=terms.contractID or "", hint=fault.hint, code="bad_terms")
     family = FAMILIES[terms.contractType]
-    parts = tuple(contract_of(each, observed, until, is_open) for each in family.parts(terms))
-    return Contract(terms, family, observed, until, is_open, parts)
+    parts = tuple(contract_of(each, observed, until, is_open, rules_version) for each in family.parts(terms))
+    return Contract(terms, family, observed, until, is_open, parts, rules_version)
 
 
 def lint(terms: Terms, until: int = 0) -> list[Fault]:

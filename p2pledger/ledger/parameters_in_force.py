@@ -28,6 +28,7 @@ from p2pledger.primitives.chain.parameters import MOST_BLOCK_BATCHES, Parameters
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import DUE_WORK, LEAST_BLOCK_WORK
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import form_of
 
 __all__ = [
     "CHANGEABLE",
@@ -101,6 +102,8 @@ CHANGEABLE: Final = tuple(_RANGES)
 """The names of the parameters that a vote may change."""
 _OF_BATCHES: Final = ("max_operations", "max_signatures", "max_transaction_bytes", "max_batch_bytes",
                       "max_batch_signatures")  # fmt: skip
+_OF_ELASTIC: Final = ("block_work", "elastic_min_bytes", "elastic_max_bytes", "elastic_step_bytes",
+                      "elastic_lower_percent", "latency_objective_ms", "latency_band_ms")  # fmt: skip
 _OF_SIMPLEX: Final = ("view_timeout_ms", "view_timeout_cap_ms", "block_interval_ms")
 
 
@@ -146,7 +149,7 @@ def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, i
     Refused ``bad_parameter`` for what is unknown or fixed, and for what could halt the chain or lock everybody out.
     """
     for name, value in sorted(changes.items()):
-        if why := _objection(name, value, place.spec.engine):
+        if why := _objection(name, value, place):
             raise Refused(Reason.BAD_PARAMETER, why)
     before = settings(books)
     parameters, terms = _split({**before, **changes})
@@ -159,9 +162,10 @@ def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, i
         books.put(ParameterRow, KEYS[name], ParameterRow(value))
 
 
-def _objection(name: str, value: int, engine: str) -> str:
+def _objection(name: str, value: int, place: BlockContext) -> str:
     """What is wrong with one change by itself; empty if nothing is."""
-    if name not in KEYS:
+    engine, known = place.spec.engine, (*form_of(Parameters), *form_of(CapacityTerms))
+    if not any(field.name == name and field.since <= place.rules_version for field in known):
         return f"no parameter is called {name}"
     if name in _OF_BATCHES:
         return f"{name} is fixed: batches are judged by it"
@@ -204,8 +208,8 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
         f"block_work below {LEAST_BLOCK_WORK} would shut out an operation",
     )
     if terms.elastic:
-        for name, value in asdict(terms).items():
-            yield CHANGEABLE, value > 0, f"elastic capacity needs {name}"
+        for name in _OF_ELASTIC:
+            yield CHANGEABLE, getattr(terms, name) > 0, f"elastic capacity needs {name}"
         yield CHANGEABLE, terms.elastic_min_bytes >= batch, f"elastic_min_bytes is below one batch of {batch}"
         yield (
             CHANGEABLE,

@@ -57,7 +57,7 @@ from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import COSTS
+from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
@@ -182,14 +182,16 @@ def _execute(
             codes = bytearray(4 * columns.count)
             at = 0
             if most_work:
-                work = sum(columns.work(COSTS))
+                work = sum(columns.work(costs_in(place.rules_version)))
                 if work > most_work:
                     codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count
                 else:
                     block_work += work
             while at < columns.count:
                 if in_bulk:
-                    at = branch.execute_plain(columns, at, place.height, window, least_fee, codes, place.time_ms)
+                    at = branch.execute_plain(
+                        columns, at, place.height, window, least_fee, codes, place.time_ms, place.rules_version
+                    )
                     if branch.dealings_written:
                         dealings.append((done, branch.dealings_written, branch.dealings_moved))
                 if at < columns.count:

@@ -14,9 +14,9 @@ from dataclasses import field
 from typing import Final
 
 from p2pledger import core
-from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.parameters import Parameters, limits_of
-from p2pledger.primitives.chain.work import COSTS
+from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG
 
@@ -59,13 +59,18 @@ class HeldBatch:
     received_ms: int
     received_height: int
     segments: tuple[Segment, ...] = ()
-    _work: int = field(default=0, init=False, repr=False, compare=False)
+    _work: tuple[int, int] = field(default=(0, 0), init=False, repr=False, compare=False)
 
     @property
     def work(self) -> int:
-        """What it may cost to execute; counted when it is first asked for."""
-        self._work = self._work or sum(self.columns.work(COSTS))
-        return self._work
+        """Its work under the newest rules version."""
+        return self.work_in(NEWEST_RULES)
+
+    def work_in(self, rules_version: int) -> int:
+        """Return its work in a block of this rules version. The last answer is cached."""
+        if self._work[0] != rules_version:
+            self._work = rules_version, sum(self.columns.work(costs_in(rules_version)))
+        return self._work[1]
 
     @property
     def digest(self) -> bytes:

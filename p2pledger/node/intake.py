@@ -46,7 +46,7 @@ from p2pledger.node.room import Backlog
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import BatchRecord, ForgetRecord
-from p2pledger.primitives.chain.work import COSTS
+from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["Intake"]
@@ -281,7 +281,7 @@ class Intake:
             transactions, segments = mempool.take_batch(now_ms)
             if self._limits.work:
                 columns, _ = core.scan_transactions(transactions, self._network_id, limits_of(self._parameters))
-                for piece in cut(transactions, segments, columns.work(COSTS), self._limits):
+                for piece in cut(transactions, segments, columns.work(costs_in(self._rules_version)), self._limits):
                     self._make_batch(*piece)
             else:
                 self._make_batch(transactions, segments)

@@ -17,7 +17,7 @@ from p2pledger import core
 from p2pledger.node.batches import Segment, limits_of
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
-from p2pledger.primitives.chain.work import COSTS
+from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
 
@@ -112,7 +112,7 @@ def check_transactions(
     if columns.rules_version > rules_version:
         early = [row for row in range(columns.count) if columns.rules_version_of(row) > rules_version]
         reasons.update((rows[row], Reason.NOT_IN_FORCE) for row in early)
-    if most_work and max(works := columns.work(COSTS), default=0) > most_work:
+    if most_work and max(works := columns.work(costs_in(rules_version)), default=0) > most_work:
         reasons.update((rows[row], Reason.TOO_LARGE) for row, work in enumerate(works) if work > most_work)
     if not verdict.valid:
         bad = [rows[row] for row, flag in enumerate(verdict.flags) if not flag]

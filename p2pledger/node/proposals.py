@@ -204,7 +204,8 @@ class Proposals:
                     return Verdict(block, "batch_already_ordered")
                 if held.columns.rules_version > block.header.protocol_version:
                     return Verdict(block, "rules_not_in_force")
-        size_bytes, works = sum(held.size_bytes for held in batches), (held.work for held in batches)
+        size_bytes = sum(held.size_bytes for held in batches)
+        works = (held.work_in(block.header.protocol_version) for held in batches)
         if why := block_limits(parent.outcome.version).exceeded_by(len(block.digests), size_bytes, works):
             return Verdict(block, why)
         return Verdict(block, None, tuple(missing)) if missing else Verdict(block, "")
@@ -252,7 +253,7 @@ class Proposals:
         for digest, held in self._pool.open.items():
             if digest in ordered or digest in self._pool.doubtful or held.columns.rules_version > version:
                 continue
-            work += held.work if limits.work else 0
+            work += held.work_in(version) if limits.work else 0
             if held.size_bytes > room or len(digests) == limits.batches or (digests and work > limits.work):
                 break
             room -= held.size_bytes

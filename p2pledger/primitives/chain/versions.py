@@ -36,6 +36,8 @@ class Gate(Enum):
     SIDES_CANCEL_VENUE_TRADE = 4, "The sides of a venue's failing trade can cancel it without the venue."
     FREE_VALIDATOR_REPORTS = 4, "A validator pays no fee for a lone latency attestation or report of equivocation."
 
+    CONTRACTS_KEEP_THEIR_RULES = 5, "A contract or serviced bond records its rules version and keeps that schedule."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

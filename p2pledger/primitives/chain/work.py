@@ -3,17 +3,19 @@
 One unit is a microsecond of the machine on which benchmarks/bench_work.py measured the rules in Python. The core is
 far faster, but any transaction may be left to Python: one that a guard refuses, for example.
 
-The numbers are part of the rules. Changing one takes a new rules version.
+The numbers are part of the rules. Changing one takes a gate and an entry in ``REVISED_WORK``.
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Mapping
+from functools import cache
 from types import MappingProxyType
 from typing import Final
 
 from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.schema.forms import operation_name
 
 __all__ = ["COSTS", "DEFAULT_WORK", "DUE_WORK", "LEAST_BLOCK_WORK", "LEGS_INCLUDED", "TRANSACTION_WORK", "WORK"]
@@ -50,6 +52,20 @@ WORK: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
 )
 """Name of an operation -> its cost, and that of each of its bytes: lists and terms have no fixed length."""
 
-_BY_CODE: Final = {code: WORK.get(operation_name(kind), DEFAULT_WORK) for code, kind in OPERATIONS.items()}
-COSTS: Final = b"".join(struct.pack(">II", *_BY_CODE.get(code, (TRANSACTION_WORK, 0))) for code in range(256))
-"""The same as ``core.Columns.work`` takes it."""
+REVISED_WORK: Final[Mapping[Gate, Mapping[str, tuple[int, int]]]] = {}
+"""Charges that replace those of ``WORK`` from a gate on, oldest first. A new operation goes into ``WORK`` itself."""
+
+
+@cache
+def costs_in(rules_version: int) -> bytes:
+    """Return the charges of a rules version as ``core.Columns.work`` takes them; code 0 is the transaction."""
+    work = dict(WORK)
+    for gate, revised in REVISED_WORK.items():
+        if gate.applies(rules_version):
+            work.update(revised)
+    by_code = {code: work.get(operation_name(kind), DEFAULT_WORK) for code, kind in OPERATIONS.items()}
+    return b"".join(struct.pack(">II", *by_code.get(code, (TRANSACTION_WORK, 0))) for code in range(256))
+
+
+COSTS: Final = costs_in(NEWEST_RULES)
+"""The charges of the newest rules version."""

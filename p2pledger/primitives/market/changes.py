@@ -13,11 +13,21 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.market.governance import MOST_CHANGE_BYTES
+from p2pledger.primitives.market.governance import MOST_CHANGE_BYTES, Propose
 from p2pledger.primitives.market.parties import Effect, RoleNumber
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, OperationCode, PublicKey, RegisterCode, TimeMs
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, form_of, reader_of, values_of, within, zero_is
+from p2pledger.primitives.schema.forms import (
+    ASCENDING,
+    OPTIONAL,
+    form_of,
+    growth_of,
+    needed_rules_of,
+    reader_of,
+    values_of,
+    within,
+    zero_is,
+)
 
 __all__ = [
     "CHANGES",
@@ -89,14 +99,22 @@ _Percent: TypeAlias = Annotated[int, within(0, 99)]
 
 
 class Change:
-    """Base of the changes. ``asks`` are the questions that every change of the kind touches."""
+    """Base of the changes. ``asks`` are the questions that every change of the kind touches.
+
+    A change grows as an operation does. One that came after governance itself states its ``rules_version``.
+    """
 
     __slots__ = ()
     code: ClassVar[int]
     asks: ClassVar[tuple[Question, ...]]
+    rules_version: ClassVar[int] = Propose.rules_version
 
     def encode(self) -> bytes:
-        return encode((self.code, *values_of(form_of(type(self)), self)))
+        return encode(growth_of(type(self)).shortened((self.code, *values_of(form_of(type(self)), self))))
+
+    def needed_rules(self) -> int:
+        """Return the first rules version that knows this change."""
+        return max(self.rules_version, needed_rules_of(self))
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,5 +310,6 @@ def decode_change(data: bytes) -> Change:
     if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in CHANGES:
         raise PeerFault("a change is not an array that starts with a known code", code="malformed")
     kind = CHANGES[values[0]]
+    values = growth_of(kind).completed(values, change_name(kind), skip=1)
     change: Change = reader_of(kind)(Fields(values[1:], what=change_name(kind), count=len(form_of(kind))))
     return change

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Annotated, Any, Final, TypeVar
 
 from p2pledger.primitives.chain.capacity import Capacity
 from p2pledger.primitives.codec import Fields, decode, encode
@@ -21,7 +21,7 @@ from p2pledger.primitives.responses.governance import Proposals, ProposalStateme
 from p2pledger.primitives.responses.keys import DraftLine, DraftList, Recovery
 from p2pledger.primitives.responses.netting import NettingRecord
 from p2pledger.primitives.responses.repos import Repos
-from p2pledger.primitives.schema.forms import form_of, function_of, reader_of
+from p2pledger.primitives.schema.forms import form_of, function_of, reader_of, since
 
 __all__ = [
     "ActionLine",
@@ -634,7 +634,7 @@ class ContractLine:
     """A contract: what was agreed, and how far it has come.
 
     ``terms`` and ``state`` are canonical bytes, for ``p2pledger.contracts``. ``owed`` is what was not paid in time.
-    ``next`` says what happens next.
+    ``next`` says what happens next. Its schedule is that of ``rules_version``, where 0 means version 4.
     """
 
     contract: bytes
@@ -649,6 +649,7 @@ class ContractLine:
     owed: tuple[UnitsLine, ...]
     pledged: tuple[UnitsLine, ...]
     next: str
+    rules_version: Annotated[int, since(5)] = 0
 
 
 @dataclass(frozen=True, slots=True)

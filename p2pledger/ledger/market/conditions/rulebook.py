@@ -43,6 +43,11 @@ class Article:
     def open_to_all(self) -> bool:
         return not self.roles and not self.keeper
 
+    def exists_in(self, rules_version: int) -> bool:
+        """Return whether this rules version has any of its operations."""
+        kinds = [kind for kind in OPERATIONS.values() if kind.exists_in(rules_version)]
+        return any(operation_name(kind) in self.operations for kind in kinds)
+
 
 ARTICLES: Final[tuple[Article, ...]] = (
     Article(

@@ -25,7 +25,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.contracts.decimals import ONE, times
 from p2pledger.contracts.moments import DAY, day_of
@@ -41,6 +41,7 @@ from p2pledger.ledger.market.features.contracts.terms import (
     cost_of,
     end_of,
     next_ms,
+    recorded_rules,
     running,
     unit_of,
 )
@@ -58,7 +59,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed
+from p2pledger.primitives.schema.forms import Formed, since
 
 __all__ = [
     "ContractOf",
@@ -133,6 +134,8 @@ class ContractRow(PartRow):
     rests: tuple[Rest, ...] = ()
     exercised: int = 0
     ended_ms: int = 0
+    rules_version: Annotated[int, since(5)] = 0
+    """The version under which it was agreed (``terms.running``)."""
 
     def other(self, account: bytes) -> bytes:
         """The other side."""
@@ -201,7 +204,7 @@ def _put(books: Books, identifier: bytes, row: ContractRow) -> None:
 
 def begin(books: Books, agreed: AgreeContract, contract: Contract, place: BlockContext) -> None:
     """Writes a new contract, and puts its first moment into the queue."""
-    row = ContractRow(agreed, contract.beginning().encode())
+    row = ContractRow(agreed, contract.beginning().encode(), rules_version=recorded_rules(place))
     for account in (agreed.by, agreed.other):
         books.put(ContractOf, ContractOf.key(account, agreed.id), ContractOf())
     _wait(books, place, agreed.id, row, contract)
@@ -256,7 +259,7 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
     mark, contract = books.mark(), None
     try:
         state = State.decode(row.state)
-        contract = running(books, row.terms, row.exercised, state.time)
+        contract = running(books, row.terms, row.exercised, state.time, row.rules_version)
         time_ms = next_ms(books, contract, state)
         if not row.owed and (time_ms is None or time_ms > place.time_ms):  # The calendar has changed since.
             _wait(books, place, reference, row, contract)

@@ -113,7 +113,7 @@ def call_margin(books: Books, place: BlockContext, reference: bytes) -> int:
     assert margin is not None, "margin is due that nobody has agreed on"
     contract, mark = None, books.mark()
     try:
-        contract = running(books, row.terms, row.exercised, State.decode(row.state).time)
+        contract = running(books, row.terms, row.exercised, State.decode(row.state).time, row.rules_version)
         _adjust(books, place, row, replace(margin, untold=""), contract)
     except FAULTS as error:
         books.back_to(mark)

@@ -33,6 +33,7 @@ from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.making import replace
+from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.views import TaskLine
 
@@ -78,7 +79,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
             yield Receivable(row.other(account), account, asset, "secured", amount)
         state = State.decode(row.state)
         try:
-            contract = running(read.books, row.terms, row.exercised, state.time)
+            contract = running(read.books, row.terms, row.exercised, state.time, row.rules_version)
         except InvalidInput:
             continue  # The ledger dissolves it at its next event.
         if contract.terms.contractType in _LOANS and state.notional:
@@ -90,11 +91,16 @@ def exposure(read: Reading) -> Iterator[Receivable]:
             yield Receivable(lender, row.other(lender), asset, "loans", amount)
 
 
-def projected(books: Books, terms: Terms, state: bytes, exercised: int, assumed: Observed) -> list[Event]:
+def projected(
+    books: Books, terms: Terms, state: bytes, exercised: int, rules_version: int, assumed: Observed
+) -> list[Event]:
     """Return the remaining events of a contract, from the side of ``by``. InvalidInput if a value is unknown."""
     calendars = {row.name: row.is_business_day for _, row in books.rows(CalendarRow)}
     observed = replace(assumed, events=(Unplanned(exercised, "XD"),) if exercised else ())
-    return contract_of(terms, observed, is_open=calendars.get(terms.calendar)).project(State.decode(state))
+    contract = contract_of(
+        terms, observed, 0, calendars.get(terms.calendar), rules_version or AgreeContract.rules_version
+    )
+    return contract.project(State.decode(state))
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | UnknownFlows]:
@@ -110,7 +116,9 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
                 owed.asset, 0, direction(accounts, row.other(owed.payer), owed.payer) * owed.amount, "contract"
             )
         try:
-            events = projected(books, Terms.decode(row.terms.terms), row.state, row.exercised, Observed())
+            events = projected(
+                books, Terms.decode(row.terms.terms), row.state, row.exercised, row.rules_version, Observed()
+            )
             payments = [(asset_id(event.currency), event) for event in events if event.payoff]
         except InvalidInput:
             yield UnknownFlows(identifier)

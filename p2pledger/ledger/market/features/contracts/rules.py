@@ -94,11 +94,11 @@ class AgreeContractRule:
         if books.row(ContractRow, ContractRow.key(operation.id)) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
         with judging_terms():
-            terms = Terms.decode(operation.terms)
+            terms = Terms.decode(operation.terms, place.rules_version)
             if terms.contractType not in _TYPES:
                 raise _refused(f"the ledger executes no {terms.contractType}")
             require_few_events(terms)
-            contract = running(books, operation)
+            contract = running(books, operation, rules_version=place.rules_version)
             _require_sound(books, operation, contract, place)
         begin(books, operation, contract, place)
 

@@ -16,7 +16,8 @@ from p2pledger.contracts.types import contract_of
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
 from p2pledger.ledger.market.conditions.published import Published
-from p2pledger.ledger.rule import Refused, require_asset
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.contracts import AgreeContract
@@ -55,18 +56,28 @@ def calendar_of(books: Books, terms: Terms) -> CalendarRow:
     return NO_CALENDAR if terms.calendar in ("NC", "MF") else require_calendar(books, terms.calendar)
 
 
-def running(books: Books, agreed: AgreeContract | ServiceBond, exercised: int = 0, last: int = 0) -> Contract:
+def recorded_rules(place: BlockContext) -> int:
+    """Return the ``rules_version`` for the row of a contract or bond that is agreed now; 0 while rows record none."""
+    return place.rules_version if place.has(Gate.CONTRACTS_KEEP_THEIR_RULES) else 0
+
+
+def running(
+    books: Books, agreed: AgreeContract | ServiceBond, exercised: int = 0, last: int = 0, rules_version: int = 0
+) -> Contract:
     """The contract as the ledger reckons it. InvalidInput where it cannot; ``unknown_calendar``.
 
     ``last`` is the moment up to which it has come. That day was a business day, whatever the calendar says since.
+    ``rules_version`` is the one in its row. A contract keeps it for life: its stored state is a place in that version's
+    schedule, and both sides signed for those payments. 0 means the version that introduced contracts.
     """
-    terms = Terms.decode(agreed.terms)
+    rules_version = rules_version or agreed.rules_version
+    terms = Terms.decode(agreed.terms, rules_version)
     calendar = calendar_of(books, terms)
     events = (Unplanned(exercised, "XD"),) if exercised else ()
     told = Published(events=events, books=books, publishers=agreed.publishers, greatest_age=agreed.greatest_age)
     if calendar is NO_CALENDAR:
-        return contract_of(terms, told)
-    return contract_of(terms, told, is_open=lambda day: day == last // DAY or calendar.is_business_day(day))
+        return contract_of(terms, told, rules_version=rules_version)
+    return contract_of(terms, told, 0, lambda day: day == last // DAY or calendar.is_business_day(day), rules_version)
 
 
 def cost_of(contract: Contract | None) -> int:
@@ -148,7 +159,7 @@ def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract:
         raise Refused(Reason.BAD_CONTRACT, f"{len(contract.agenda):,} events are more than {_MOST_EVENTS:,}")
     told = _Tried()
     calendar = calendar_of(books, contract.terms)
-    tried = contract_of(contract.terms, told, is_open=calendar.is_business_day)
+    tried = contract_of(contract.terms, told, is_open=calendar.is_business_day, rules_version=contract.rules_version)
     # Receipts are alike at all nodes: sets have an order of their own at each, and so has what Python deems a letter.
     for currency in sorted({event.currency for event in tried.project()}):
         if not currency.isascii():

@@ -66,6 +66,7 @@ def _line(read: Reading, identifier: bytes, row: ContractRow) -> ContractLine:
             ]
         ),
         _next(read, row),
+        row.rules_version,
     )
 
 
@@ -107,7 +108,7 @@ def needed_by(read: Reading, row: ContractRow) -> tuple[set[bytes], str]:
         return {each.payer for each in row.owed}, f"{owed}; {again}"
     state = State.decode(row.state)
     try:
-        running(read.books, row.terms, row.exercised, state.time).step(state)
+        running(read.books, row.terms, row.exercised, state.time, row.rules_version).step(state)
     except InvalidInput as error:
         return set(row.terms.publishers), untold_text(read, row.terms.publishers, error.what, row.next_ms)
     return set(), again

@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from fractions import Fraction
 from types import MappingProxyType
-from typing import Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final
 
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.running import Contract, Event, State
@@ -37,6 +37,7 @@ from p2pledger.ledger.market.features.contracts.terms import (
     cost_of,
     judging_terms,
     next_ms,
+    recorded_rules,
     require_few_events,
     require_runs,
     running,
@@ -52,7 +53,7 @@ from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding, ServiceBond
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.forms import Operation, since
 
 __all__ = ["RULES", "BondRow", "service_bond"]
 
@@ -77,6 +78,8 @@ class BondRow(PartRow):
     announced: int = 0
     next_ms: int = 0
     untold: str = ""
+    rules_version: Annotated[int, since(5)] = 0
+    """The version under which its present terms were signed (``contracts/terms.py``)."""
 
 
 class ServiceBondRule:
@@ -107,18 +110,22 @@ class ServiceBondRule:
             state = _require_sound(books, operation, place).beginning().encode()
         servicing.withdraw_drawn(books, place, asset, operation.code)
         before = books.row(BondRow, BondRow.key(asset)) or BondRow(operation, state)
-        _wake(books, replace(before, terms=operation, state=state, untold=""), place.time_ms)
+        _wake(
+            books,
+            replace(before, terms=operation, state=state, untold="", rules_version=recorded_rules(place)),
+            place.time_ms,
+        )
 
 
 def _require_sound(books: Books, operation: ServiceBond, place: BlockContext) -> Contract:
-    terms = Terms.decode(operation.terms)
+    terms = Terms.decode(operation.terms, place.rules_version)
     if terms.contractType != "PAM":
         raise Refused(Reason.BAD_CONTRACT, f"a bond is a PAM, and no {terms.contractType}")
     for name in _NOT_OF_BONDS:
         if getattr(terms, name):
             raise Refused(Reason.BAD_CONTRACT, f"a bond has no {name}")
     require_few_events(terms)
-    contract = running(books, operation)
+    contract = running(books, operation, rules_version=place.rules_version)
     first = next((due.time for due in contract.agenda if due.type in _PAYMENTS), None)
     if first is None:
         raise Refused(Reason.BAD_CONTRACT, "nothing is due")
@@ -170,7 +177,7 @@ def service_bond(books: Books, place: BlockContext, reference: bytes) -> int:
         return 1
     contract, mark = None, books.mark()
     try:
-        contract = running(books, row.terms, last=State.decode(row.state).time)
+        contract = running(books, row.terms, last=State.decode(row.state).time, rules_version=row.rules_version)
         _go_on(books, place, replace(row, untold=""), contract)
     except FAULTS as error:
         books.back_to(mark)

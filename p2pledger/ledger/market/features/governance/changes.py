@@ -6,6 +6,7 @@ Any one voter can ask for a trial, so it leaves out what is dear and cannot fail
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import astuple
 from typing import Final
 
@@ -29,6 +30,7 @@ from p2pledger.ledger.parameters_in_force import change_parameters
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.rules_in_force import RulesRow, newest_and_earliest
 from p2pledger.ledger.tables import NOBODY
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.making import replace
@@ -46,11 +48,13 @@ _LONGEST_TERM_MS: Final = 366 * DAY_MS
 _MOST_BYLAWS: Final = 64
 
 
-def decoded(changes: Sequence[bytes]) -> list[Change]:
-    try:
-        return [to.decode_change(data) for data in changes]
-    except PeerFault:
-        raise Refused(Reason.BAD_PROPOSAL, "a change is malformed") from None
+def decoded(changes: Sequence[bytes], rules_version: int = NEWEST_RULES) -> list[Change]:
+    """Decode changes. One that needs later rules is refused as malformed, as a program that predates it would."""
+    with suppress(PeerFault):
+        found = [to.decode_change(data) for data in changes]
+        if all(change.needed_rules() <= rules_version for change in found):
+            return found
+    raise Refused(Reason.BAD_PROPOSAL, "a change is malformed")
 
 
 def questions_of(books: Books, place: BlockContext, changes: Sequence[Change]) -> set[Question]:
@@ -132,7 +136,7 @@ def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> 
         case to.DropPermission(name):
             permissions.drop_permission(books, name, is_trial=is_trial)
         case to.SetArticle():
-            _set_article(books, change)
+            _set_article(books, place, change)
         case to.SetBylaw(name, text):
             _require(name_is_clean(name), "name (printable characters)")
             books.put(BylawRow, BylawRow.key(name.encode()), BylawRow(name, text) if text else None)
@@ -182,9 +186,9 @@ def _set_permission(books: Books, place: BlockContext, change: to.SetPermission,
     permissions.put_permission(books, place, SetPermission(NOBODY, *astuple(change)), is_trial=is_trial)
 
 
-def _set_article(books: Books, change: to.SetArticle) -> None:
+def _set_article(books: Books, place: BlockContext, change: to.SetArticle) -> None:
     article = next((article for article in ARTICLES if article.name == change.name), None)
-    if article is None:
+    if article is None or not article.exists_in(place.rules_version):
         raise Refused(Reason.UNKNOWN_RECORD, "no article has this name")
     _require(not article.fixed, "this article is fixed")
     _require(bool(article.roles), "this article names no roles; narrow it by a permission")

@@ -110,7 +110,7 @@ def _require_same_holders(books: Books, changes: list[Change], made_height: int)
 def _enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
     stored = books.row(OptionsRow, OptionsRow.key(eight(row.line.number)))
     assert stored is not None, "a proposal has its options"
-    changes, mark = decoded(stored.options[row.winner - 1].changes), books.mark()
+    changes, mark = decoded(stored.options[row.winner - 1].changes, place.rules_version), books.mark()
     try:
         # What a change touches depends on the state, which has moved on.
         questions = questions_of(books, place, changes)

@@ -98,7 +98,7 @@ class ProposeRule:
         numbers = {str(number) for number in range(len(options) + 1)}
         if any(option.name in numbers - {str(own)} for own, option in enumerate(options, start=1)):
             raise Refused(Reason.BAD_PROPOSAL, "an option is named like the number of another")
-        changes = [decoded(option.changes) for option in options]
+        changes = [decoded(option.changes, place.rules_version) for option in options]
         questions = questions_of(books, place, [change for option in changes for change in option])
         rules = tuple([voting_rule(books, question) for question in sorted(questions)])
         for rule in rules:
@@ -179,7 +179,7 @@ class DecreeRule:
     def execute(self, books: Books, operation: Decree, place: BlockContext) -> None:
         require_powers(books, place, operation.by, set())  # before any work is done for a stranger
         _require_room(books, operation)
-        changes = decoded(operation.changes)
+        changes = decoded(operation.changes, place.rules_version)
         require_powers(books, place, operation.by, questions_of(books, place, changes))
         if any(isinstance(change, AdmitReader) for change in changes):
             raise Refused(Reason.BEYOND_POWERS, "a reader sees every account, so only a vote admits one")

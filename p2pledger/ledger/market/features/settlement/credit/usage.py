@@ -46,7 +46,8 @@ from p2pledger.primitives.schema.forms import since
 __all__ = ["UseRow", "committed_to", "draw_commitments", "free_credit", "pass_credit", "use_commitments", "use_limits"]
 
 _Counted = TypeVar("_Counted", LimitRow, CommitmentRow)
-_KINDS: Final = tuple(LimitKind)
+_KINDS: Final = (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY, LimitKind.TRUST)
+"""The kinds that ``UseRow.limits`` counts. A later kind needs a field of its own, or stored rows would change."""
 
 
 @dataclass(frozen=True, slots=True)
