@@ -7,6 +7,7 @@ under TYPE_CHECKING count as well: a floor that needs a name from above for its 
     bench   demo   sim     (side by side; sim knows no server, cluster or api: it drives the same peers without)
     pytest_plugin          (a market for tests)
     aio, sync              (the ledger for programs that do not run Trio)
+    verification           (offline checks of stores, exports and the machine)
     load                   (what is thrown at a network, by bench and demo)
     web                    (the market over HTTP, beside a node)
     data                   (the index as tables: export, SQL, audit rules)
@@ -81,6 +82,7 @@ MAP["server"] |= {"signers"}
 MAP["cluster"] |= {"signers"}
 MAP["iso20022"] = frozenset({"primitives", "ledger", "storage", "api", "cluster"})
 MAP["web"] |= {"reports", "iso20022"}
+MAP["verification"] = MAP["cluster"] | {"cluster", "data"}
 # On top of everything; the command line also starts measurements, demonstrations and simulations.
 MAP["bench"] = MAP["demo"] = frozenset(MAP) - {"sim", "_core", "_reference"}
 MAP["cli"] = frozenset(MAP) - {"_core", "_reference"}

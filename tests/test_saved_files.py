@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from p2pledger.bench.workloads import workload
-from p2pledger.cli.measuring import read_network
+from p2pledger.cli.measurement.bench_options import read_network
 from p2pledger.cluster.keyfiles import KeyFile, development_keypair
 from p2pledger.cluster.proposal import Proposal
 from p2pledger.demo.play import operation_fields

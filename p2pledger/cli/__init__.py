@@ -8,6 +8,10 @@ Data go to stdout, talk goes to stderr. Exit codes:
     3  bad configuration          130 interrupted (Ctrl-C)
 """
 
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
 __all__ = ["main"]
 
 
@@ -40,3 +44,7 @@ def main() -> None:
         narrowed(app, sys.argv[1:])()
     except KeyboardInterrupt:  # before a command was there to say it
         sys.exit(130)
+
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

@@ -7,60 +7,28 @@ from typing import Annotated
 import typer
 
 from p2pledger import __version__
-from p2pledger.cli import (
-    agreements,
-    audit_rules,
-    auditing,
-    bench,
-    capacity,
-    certificate,
-    cluster,
-    contract,
-    credit,
-    data,
-    demo,
-    drafts,
-    faults,
-    follow,
-    fork,
-    founding,
-    income,
-    inspect,
-    instructions,
-    keys,
-    light,
-    market,
-    messages,
-    money,
-    netting,
-    node,
-    orders,
-    penalties,
-    permissions,
-    positions,
-    proof,
-    proposals,
-    readers,
-    recovery,
-    repo,
-    reports,
-    rulebook,
-    rules,
-    sim,
-    snapshots,
-    stake,
-    statement,
-    storage,
-    tasks,
-    trail,
-    transactions,
-    validators,
-    venue,
-    verify,
-    web,
-)
+from p2pledger.cli.governance import capacity, proposals, readers, recovery, rulebook, rules, stake, validators
+from p2pledger.cli.holdings import data, follow, income, inspect, money, positions, statement
+from p2pledger.cli.measurement import bench, sim
+from p2pledger.cli.operating import cluster, demo, doctor, faults, genesis, keys, node, snapshots, storage, web
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit
+from p2pledger.cli.oversight import audit_rules, auditing, orders, permissions, reports, trail, venue
+from p2pledger.cli.proofs import certificate, fork, light, proof, verify
+from p2pledger.cli.trading import (
+    agreements,
+    contract_files,
+    credit,
+    drafts,
+    instructions,
+    market,
+    messages,
+    netting,
+    penalties,
+    repo,
+    tasks,
+    transactions,
+)
 from p2pledger.cli.usage import Commands, Heading
 
 __all__ = ["app"]
@@ -90,8 +58,8 @@ auditing.app.command()(audit_rules.acknowledge)
 app.command(short_help="Trade on a cluster of its own, and judge it.", rich_help_panel=Heading.START)(demo.demo)
 app.add_typer(cluster.app, name="cluster", rich_help_panel=Heading.START)
 app.add_typer(node.app, name="node", rich_help_panel=Heading.START)
-app.add_typer(founding.app, name="genesis", rich_help_panel=Heading.START)
-app.command(rich_help_panel=Heading.START)(verify.doctor)
+app.add_typer(genesis.app, name="genesis", rich_help_panel=Heading.START)
+app.command(rich_help_panel=Heading.START)(doctor.doctor)
 
 app.add_typer(transactions.app, name="tx", rich_help_panel=Heading.TRADE)
 app.add_typer(drafts.app, name="draft", rich_help_panel=Heading.TRADE)
@@ -103,11 +71,11 @@ app.add_typer(netting.app, name="netting", rich_help_panel=Heading.TRADE)
 app.add_typer(market.app, name="market", rich_help_panel=Heading.TRADE)
 app.add_typer(messages.app, name="message", rich_help_panel=Heading.TRADE)
 app.add_typer(repo.app, name="repo", rich_help_panel=Heading.TRADE)
-contract.app.command("agree")(agreements.agree)
-contract.app.command()(agreements.service)
-contract.app.command("list")(agreements.listed)
-contract.app.command()(agreements.status)
-app.add_typer(contract.app, name="contract", rich_help_panel=Heading.TRADE)
+contract_files.app.command("agree")(agreements.agree)
+contract_files.app.command()(agreements.service)
+contract_files.app.command("list")(agreements.listed)
+contract_files.app.command()(agreements.status)
+app.add_typer(contract_files.app, name="contract", rich_help_panel=Heading.TRADE)
 
 app.command(rich_help_panel=Heading.HOLD)(inspect.holdings)
 app.command(short_help="Show what a party holds, and for what.", rich_help_panel=Heading.HOLD)(positions.positions)

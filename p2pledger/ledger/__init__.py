@@ -1,1 +1,8 @@
 """The securities ledger: a pure state transition over a state tree."""
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

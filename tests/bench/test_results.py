@@ -17,8 +17,8 @@ from p2pledger.bench.machine import Machine, describe_machine, fsync_histogram
 from p2pledger.bench.report import page, write_report
 from p2pledger.bench.results import Results
 from p2pledger.bench.settling import Plan, Run, Usage
-from p2pledger.cli.bench import bench_compare
-from p2pledger.cli.measuring import show, tell
+from p2pledger.cli.measurement.bench import bench_compare
+from p2pledger.cli.measurement.bench_options import show, tell
 from p2pledger.cli.output import command
 from p2pledger.primitives.errors import InvalidInput
 from tests.bench.silent import Silent

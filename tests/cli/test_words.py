@@ -5,8 +5,8 @@ from decimal import Decimal
 
 import pytest
 
-from p2pledger.cli.orders import order_table
-from p2pledger.cli.tasks import break_table
+from p2pledger.cli.oversight.orders import order_table
+from p2pledger.cli.trading.tasks import break_table
 from p2pledger.demo.scenario import Clock, expanded
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.notation.operations import Names

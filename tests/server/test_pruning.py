@@ -16,8 +16,6 @@ import trio
 
 from p2pledger import core
 from p2pledger.api.client import RequestFailed
-from p2pledger.cli.audit import Audit, audit_store
-from p2pledger.cli.certificate import export_finality
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.ledger.finality import check_finality
 from p2pledger.ledger.holding_proof import check_holding
@@ -50,6 +48,8 @@ from p2pledger.server.pruning import prune_directory
 from p2pledger.server.retention import RetainingArchive
 from p2pledger.server.snapshots import with_snapshot
 from p2pledger.storage.snapshots import Snapshots
+from p2pledger.verification.finality import export_finality
+from p2pledger.verification.stores import Audit, audit_store
 from tests.released.history import RELEASED, environment_of, source_of
 from tests.server.grown import (
     GENESIS,

@@ -7,7 +7,7 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from p2pledger.cli.sim import app
+from p2pledger.cli.measurement.sim import app
 from p2pledger.sim.views import measure_views
 
 

@@ -1,0 +1,1 @@
+"""Commands that show and change the validators, rules and parameters of a network."""

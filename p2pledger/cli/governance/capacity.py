@@ -1,0 +1,69 @@
+"""p2pledger capacity: show the block limits in force, and the reasons for them."""
+
+from __future__ import annotations
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, listing, say
+from p2pledger.cli.shared.views import AtOption, emit_statement, read_view, time_text
+
+__all__ = ["capacity"]
+
+
+@command
+def capacity(
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    at: AtOption = "",
+) -> None:
+    """Show what a block may hold. With elastic capacity also how full blocks are, attestations and decisions.
+
+    \b
+    Example: p2pledger capacity
+    """
+    answer, _ = read_view(directory, node, lambda client, names: client.capacity(), at=at)
+    if as_json:
+        emit_statement("capacity", answer)
+        return
+    told = answer.statement
+    value = {line.name: line.value for line in told.parameters}
+    work = f"{told.block_work:,} units of work" if told.block_work else "work is not counted"
+    print(f"a block    {told.block_bytes:,} bytes; {work}; due budget {value['due_per_block']:,}")
+    print(f"fee        {value['least_fee']:,} for each operation")
+    if told.is_elastic:
+        print(
+            f"elastic    {value['elastic_min_bytes']:,} to {value['elastic_max_bytes']:,} bytes; "
+            f"up by {value['elastic_step_bytes']:,}, down to {value['elastic_lower_percent']} %\n"
+            f"objective  {value['latency_objective_ms']:,} ms; dead band {value['latency_band_ms']:,} ms\n"
+            f"period     from height {told.period_height:,} to the first block after {time_text(told.period_ends_ms)}\n"
+            f"fullness   {told.full_blocks:,} of {told.blocks:,} blocks full; mean {told.mean_fullness_percent} %\n"
+        )
+        print(
+            listing(
+                told.attestations,
+                ("validator", lambda line: line.validator),
+                (">weight", lambda line: str(line.weight)),
+                (">attested", lambda line: _latency(line.latency_ms)),
+            )
+        )
+    else:
+        print("elastic    off")
+    if told.decisions:
+        print()
+        print(
+            listing(
+                told.decisions,
+                (">height", lambda line: f"{line.height:,}"),
+                ("time", lambda line: time_text(line.time_ms)),
+                ("decision", lambda line: line.action),
+                (">bytes", lambda line: f"{line.after_bytes:,}"),
+                (">full blocks", lambda line: f"{line.full_blocks:,} of {line.blocks:,}"),
+                (">latency", lambda line: _latency(line.latency_ms)),
+                ("why", lambda line: line.why),
+            )
+        )
+    say(f"at height {answer.height}")
+
+
+def _latency(latency_ms: int) -> str:
+    return f"{latency_ms:,} ms" if latency_ms else "missing"

@@ -1,0 +1,78 @@
+"""Formats a governance proposal for the terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from p2pledger.api.proposals import change_text, option_names
+from p2pledger.cli.output import listing, table
+from p2pledger.cli.shared.views import time_text
+from p2pledger.primitives.market.governance import Option
+from p2pledger.primitives.notation.operations import Names
+from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatement, ProposalStatus, VoterLine
+from p2pledger.primitives.text.display import visible
+
+__all__ = ["options_text", "proposal_text", "standing_text"]
+
+
+def standing_text(line: ProposalLine) -> str:
+    """Where a proposal stands, and what it waits for."""
+    text = f"{line.status} at height {line.decided_height}"
+    if line.status is ProposalStatus.OPEN:
+        text = f"open until {time_text(line.deadline_ms)}"
+    elif line.status is ProposalStatus.ACCEPTED:
+        text += f", to be enacted from {time_text(line.unlocked_ms)}"
+    elif line.status is ProposalStatus.ENACTED:
+        text = f"enacted at height {line.enacted_height}, in force from height {line.effective_height}"
+    elif line.status is ProposalStatus.FAILED:
+        text = f"accepted at height {line.decided_height}, but failed"
+    if line.status.is_pending and line.earliest_height:
+        text += f"; not enacted before height {line.earliest_height}"
+    return f"{text} ({visible(line.why)})" if line.why else text
+
+
+def options_text(options: Sequence[Option], names: Names) -> str:
+    lines = []
+    for number, option in enumerate(options, start=1):
+        if options[1:]:
+            lines.append(f"option {number}: {visible(option.name)}")
+        lines += [f"  {change_text(change, names)}" for change in option.changes]
+    return "\n".join(lines)
+
+
+def proposal_text(told: ProposalStatement, names: Names) -> str:
+    line = told.proposal
+    head = visible(f"{'decree' if line.is_decree else 'proposal'} {line.number} of {line.by}: {line.title}")
+    parts = [f"{head}\n{standing_text(line)}", options_text(told.options, names)]
+    return "\n\n".join(parts if line.is_decree else [*parts, *_count(told)])
+
+
+def _count(told: ProposalStatement) -> Iterator[str]:
+    called = [visible(name) for name in option_names(told.options)]
+
+    def vote(voter: VoterLine) -> str:
+        return "-" if voter.ranking is None else " > ".join(called[at] for at in voter.ranking) or "abstain"
+
+    yield listing(
+        told.rules,
+        ("question", lambda rule: rule.question.name.lower()),
+        ("method", lambda rule: rule.method.name.lower()),
+        ("threshold", lambda rule: f"over {rule.threshold} %"),
+        ("quorum", lambda rule: f"over {rule.quorum} %"),
+        (">time lock", lambda rule: f"{rule.time_lock_s} s"),
+        ("default", lambda rule: rule.default.name.lower()),
+    )
+    yield listing(
+        told.voters,
+        ("voter", lambda voter: voter.name),
+        (">seats", lambda voter: voter.seats),
+        (">stake", lambda voter: voter.stake),
+        ("vote", vote),
+    )
+    if told.options[1:]:
+        rows = [(name, *row) for name, row in zip(called, told.preferences, strict=True)]
+        yield table(("seats that prefer", *[f"to {name}" for name in called]), rows)
+        if told.cycle:
+            yield f"Condorcet cycle: {' beats '.join(called[at] for at in (*told.cycle, told.cycle[0]))}"
+        if told.winner:
+            yield f"winner: {called[told.winner]}"

@@ -1,0 +1,360 @@
+"""p2pledger proposal: propose changes to the network, and vote on them (docs/operating/governance.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, emit, listing, say
+from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
+from p2pledger.cli.shared.names import account_named_by, known_names
+from p2pledger.cli.shared.sending import SimulateOption, TimeoutOption, finish
+from p2pledger.cli.shared.views import emit_statement, plain_of, read_view
+
+if TYPE_CHECKING:
+    from p2pledger.api.client import Client
+    from p2pledger.api.drafts import Draft
+    from p2pledger.api.proposals import ProposalFile
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.cli.shared.sending import Ending
+    from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose, WithdrawProposal
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Change members, validators and rules by vote.", no_args_is_help=True)
+
+_POLL_S: Final = 0.25
+
+_File = Annotated[
+    Path | None, typer.Argument(metavar="[FILE]", help="The changes, in TOML (docs/operating/governance.md).")
+]
+_Number = Annotated[int, typer.Argument(metavar="NUMBER", min=1, max=2**63, help="The number of the proposal.")]
+_By = Annotated[str, typer.Option("--by", metavar="MEMBER", help="Who signs.")]
+_Set = Annotated[
+    list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="A parameter to change, instead of a file.")
+]
+_Title = Annotated[str, typer.Option("--title", help="What it is about, if the file does not say so.")]
+_UnknownRules = Annotated[
+    bool, typer.Option("--unknown-rules", help="Support a rules version that this program cannot execute.")
+]
+
+
+class _Sending(NamedTuple):
+    by: str
+    directory: Path
+    node: str
+    timeout_s: float
+    as_json: bool
+    draft: Path | None
+    simulate: bool = False
+
+
+@app.command()
+@command
+def make(
+    by: _By,
+    file: _File = None,
+    settings: _Set = None,
+    title: _Title = "",
+    unknown_rules: _UnknownRules = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    simulate: SimulateOption = False,
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+    draft: DraftOption = None,
+) -> None:
+    """Put changes to the vote. This is no vote for them yet.
+
+    \b
+    Example: p2pledger proposal make --set due_per_block=2048 --by CCDC
+    """
+    import os
+
+    written = _written(file, settings or (), title)
+
+    async def operation(client: Client, account: bytes, names: Names) -> Propose:
+        made = written.proposal(account, os.urandom(16), names)
+        if not unknown_rules:
+            _require_known_rules(made.options)
+        return made
+
+    _send(operation, _Sending(by, directory, node, timeout, as_json, draft, simulate))
+
+
+@app.command()
+@command
+def vote(
+    number: _Number,
+    choice: Annotated[
+        str, typer.Argument(metavar="VOTE", help="yes, no, abstain, or options with commas between them, best first.")
+    ],
+    by: _By,
+    unknown_rules: _UnknownRules = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+    draft: DraftOption = None,
+) -> None:
+    """Vote on a proposal, once.
+
+    \b
+    Example: p2pledger proposal vote 1 yes --by CSDC
+    """
+    from itertools import takewhile
+
+    from p2pledger.api.proposals import ranking_of
+    from p2pledger.primitives.market.governance import CastVote
+
+    async def operation(client: Client, account: bytes, names: Names) -> CastVote:
+        told = (await client.proposal(number)).statement
+        ranking = ranking_of(choice, told.options)
+        if not unknown_rules:
+            _require_known_rules(told.options[at - 1] for at in takewhile(bool, ranking))
+        return CastVote(account, told.proposal.id, ranking)
+
+    _send(operation, _Sending(by, directory, node, timeout, as_json, draft))
+
+
+@app.command()
+@command
+def withdraw(
+    number: _Number,
+    by: _By,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+    draft: DraftOption = None,
+) -> None:
+    """Take back an open proposal of your own.
+
+    \b
+    Example: p2pledger proposal withdraw 1 --by CCDC
+    """
+    from p2pledger.primitives.market.governance import WithdrawProposal
+
+    async def operation(client: Client, account: bytes, names: Names) -> WithdrawProposal:
+        return WithdrawProposal(account, (await client.proposal(number)).statement.proposal.id)
+
+    _send(operation, _Sending(by, directory, node, timeout, as_json, draft))
+
+
+@app.command()
+@command
+def decree(
+    by: _By,
+    file: _File = None,
+    settings: _Set = None,
+    title: _Title = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    simulate: SimulateOption = False,
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+    draft: DraftOption = None,
+) -> None:
+    """Make changes without a vote, as the designated operator.
+
+    \b
+    Example: p2pledger proposal decree --set due_per_block=2048 --by CCDC
+    """
+    import os
+
+    written = _written(file, settings or (), title)
+
+    async def operation(client: Client, account: bytes, names: Names) -> Decree:
+        return written.decree(account, os.urandom(16), names)
+
+    _send(operation, _Sending(by, directory, node, timeout, as_json, draft, simulate))
+
+
+@app.command()
+@command
+def show(
+    number: _Number,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait until it is in force; exit code 1 if it ends otherwise.")
+    ] = False,
+    timeout: Annotated[float, typer.Option("--timeout", min=0.1, help="Seconds to wait at most.")] = 600.0,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Show the changes, the votes and the outcome of a proposal.
+
+    \b
+    Example: p2pledger proposal show 1 --wait
+    """
+    from p2pledger.api.proposals import change_plain
+    from p2pledger.cli.governance.proposal_text import proposal_text
+
+    async def ask(client: Questions, names: Names) -> Viewed[ProposalStatement]:
+        return await (_ended(client, number, timeout) if wait else client.proposal(number))
+
+    answer, names = read_view(directory, node, ask)
+    told = answer.statement
+    if as_json:
+        options = [
+            {"name": option.name, "changes": [change_plain(change, names) for change in option.changes]}
+            for option in told.options
+        ]
+        rules = [
+            plain_of(rule) | {name: getattr(rule, name).name.lower() for name in ("question", "method", "default")}
+            for rule in told.rules
+        ]
+        emit_statement("proposal.show", answer, options=options, rules=rules)
+    else:
+        print(proposal_text(told, names))
+    if wait and not told.proposal.enacted_height:
+        raise SystemExit(1)
+
+
+@app.command("list")
+@command
+def listed(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
+    """List all proposals, and the decrees of the operator.
+
+    \b
+    Example: p2pledger proposal list
+    """
+    from p2pledger.cli.governance.proposal_text import standing_text
+
+    lines: list[ProposalLine] = []
+
+    async def ask(client: Questions, names: Names) -> Viewed[Proposals]:
+        while True:
+            page = await client.proposals(after=lines[-1].number if lines else 0)
+            lines.extend(page.statement.lines)
+            if not page.statement.next:
+                return page
+
+    answer, _ = read_view(directory, node, ask)
+    if as_json:
+        emit_statement("proposal.list", answer, lines=plain_of(tuple(lines)))
+        return
+    if lines:
+        print(
+            listing(
+                lines,
+                (">number", lambda line: line.number),
+                ("by", lambda line: f"{line.by} (decree)" if line.is_decree else line.by),
+                ("title", lambda line: line.title),
+                ("status", standing_text),
+            )
+        )
+    say(f"{counted(len(lines), 'proposal')} at height {answer.height}")
+
+
+async def _ended(client: Questions, number: int, timeout_s: float) -> Viewed[ProposalStatement]:
+    """The proposal once it has ended, or governs the next block."""
+    import trio
+
+    from p2pledger.api.connection import TimedOut
+    from p2pledger.cli.governance.proposal_text import standing_text
+
+    said, until_s = "", trio.current_time() + timeout_s
+    while True:
+        answer = await client.proposal(number)
+        line = answer.statement.proposal
+        if not line.status.is_pending and answer.height + 1 >= line.effective_height:
+            return answer
+        if (standing := standing_text(line)) != said:
+            said = standing
+            say(f"waiting at height {answer.height}: {standing}")
+        if trio.current_time() > until_s:
+            hint = f"See who has voted: p2pledger proposal show {number}"
+            raise TimedOut(
+                f"proposal {number} is not in force after {timeout_s:g} s", why=f"it is {standing}", hint=hint
+            )
+        await trio.sleep(_POLL_S)
+
+
+def _written(file: Path | None, settings: Sequence[str], title: str) -> ProposalFile:
+    from p2pledger.api.proposals import ProposalFile
+    from p2pledger.primitives.errors import InvalidInput
+
+    if (file is None) != bool(settings) or not all("=" in setting for setting in settings):
+        raise InvalidInput(
+            "name either a file or --set NAME=VALUE", hint="docs/operating/governance.md shows both", code="usage"
+        )
+    if file is not None:
+        loaded = ProposalFile.load(file)
+        return ProposalFile({**loaded.tables, "title": title}, loaded.where) if title else loaded
+    pairs = [setting.split("=", 1) for setting in settings]
+    changes = [{"do": "set_parameter", "name": name.strip(), "value": value} for name, value in pairs]
+    return ProposalFile({"title": title or f"Set {', '.join(settings)}"[:200], "change": changes}, "--set")
+
+
+def _require_known_rules(options: Iterable[Option]) -> None:
+    from p2pledger.primitives.chain.activation import NEWEST_RULES
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.market.changes import ActivateRules, decode_change
+
+    for change in [decode_change(data) for option in options for data in option.changes]:
+        if isinstance(change, ActivateRules) and change.version > NEWEST_RULES:
+            raise InvalidInput(
+                f"this program does not know rules version {change.version}",
+                why="every node that runs it would stop, and no vote could take that back",
+                hint="Install the newer program first, or pass --unknown-rules",
+                code="unknown_rules",
+            )
+
+
+def _send(
+    operation_by: Callable[[Client, bytes, Names], Awaitable[Propose | Decree | CastVote | WithdrawProposal]],
+    how: _Sending,
+) -> None:
+    """Signs and sends the operation, and tells where its proposal stands then; or leaves it in a draft."""
+    import trio
+
+    from p2pledger.api.ledger import signed_by
+    from p2pledger.cli.governance.proposal_text import standing_text
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.market.governance import Decree, Propose
+    from p2pledger.primitives.names import account_of_key
+    from p2pledger.primitives.schema.forms import operation_name
+
+    remote = Remote(how.directory)
+    members, nodes = remote.consortium.member_keys, remote.consortium.node_keys
+
+    async def run() -> Draft | tuple[Ending, str, ProposalLine | None]:
+        async with remote.connect(node=how.node) as client:
+            names = await known_names(client, remote)
+            if how.by in nodes and how.by not in names.accounts:  # a seat without a member votes with its node key
+                account, keys = account_of_key(nodes[how.by].public_key), nodes
+            else:
+                account, keys = account_named_by(names, how.by), members
+            operation = await operation_by(client, account, names)
+            if how.draft is not None:
+                return await write_draft(client, [operation], names, how.draft, account, None)
+            payer, keypairs = await signed_by(client, [operation], keys.values(), names)
+            transaction = await client.draft([operation], payer)
+            ending = await finish(client, transaction, keypairs, simulate=how.simulate, timeout_s=how.timeout_s)
+            called = operation_name(type(operation))
+            if ending.code or how.simulate:
+                return ending, called, None
+            identifier = operation.id if isinstance(operation, Propose | Decree) else operation.proposal
+            return ending, called, (await client.proposal(identifier=identifier)).statement.proposal
+
+    result = trio.run(run)
+    if not isinstance(result, tuple):
+        assert how.draft is not None, "a draft is made only where one is asked for"
+        tell_draft(result, how.draft, as_json=how.as_json)
+        return
+    ending, called, line = result
+    if how.as_json:
+        emit("p2pledger.proposal/1", {**ending.values, "number": line and line.number, "status": line and line.status})
+    elif line is None:
+        ending.tell(operation=called)
+    else:
+        print(f"proposal {line.number}: {standing_text(line)}")
+    if ending.code:
+        raise SystemExit(1)

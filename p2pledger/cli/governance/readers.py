@@ -1,0 +1,158 @@
+"""p2pledger readers: show whether read access to a network is open or closed, and let the registrars change it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
+from p2pledger.cli.shared.views import AtOption, ReaderOption, emit_statement, read_view
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.responses.views import Readers
+    from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Who reads what, and how that changes.", no_args_is_help=True)
+
+KeepersArgument = Annotated[
+    list[str] | None,
+    typer.Argument(metavar="KEEPER", help="A member that keeps a register; if none is named, all whose keys are here."),
+]
+
+
+@app.command()
+@command
+def show(
+    reader: ReaderOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    at: AtOption = "",
+) -> None:
+    """Say whether the network is open, what each keeper of a register wants, and what the one who asks may read.
+
+    \b
+    Example: p2pledger readers show --as broker-1
+    """
+    answer, _ = read_view(directory, node, lambda client, names: client.readers(), reader, at=at)
+    found = answer.statement
+    if as_json:
+        emit_statement("readers", answer)
+        return
+    print(_told(found))
+    wish = "wants it", lambda line: "closed" if line.wants_closed else "open"
+    print(f"\n{listing(found.keepers, ('keeper', lambda line: line.name), wish)}")
+    what = f"everything: {found.all_because}" if found.all_because else "what concerns him"
+    say(f"{reader or 'you'} may read {what}")
+
+
+@app.command()
+@command
+def close(
+    keepers: KeepersArgument = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    simulate: SimulateOption = False,
+    timeout: TimeoutOption = 60.0,
+    max_fee: MaxFeeOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Let each member read only what concerns him, once more than half of the keepers want it.
+
+    Keepers may decide together or one by one, each where his key is. Brokers then see their own accounts, custodians
+    those that they keep, depositories their registers, regulators, auditors and the nodes everything.
+
+    \b
+    Examples: p2pledger readers close
+              p2pledger readers close CSDC
+    """
+    _decide(directory, node, keepers, True, simulate, timeout, max_fee, as_json)
+
+
+@app.command("open")
+@command
+def open_again(
+    keepers: KeepersArgument = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    simulate: SimulateOption = False,
+    timeout: TimeoutOption = 60.0,
+    max_fee: MaxFeeOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Let every member read everything again, unless more than half of the keepers still want it closed.
+
+    \b
+    Example: p2pledger readers open CSDC
+    """
+    _decide(directory, node, keepers, False, simulate, timeout, max_fee, as_json)
+
+
+def _decide(
+    directory: Path,
+    node: str,
+    named: list[str] | None,
+    closed: bool,
+    simulate: bool,
+    timeout_s: float,
+    max_fee: int | None,
+    as_json: bool,
+) -> None:
+    import trio
+
+    from p2pledger.cluster.remote import Remote
+
+    remote = Remote(directory)
+    keepers = named or _keepers_here(remote)
+    operations, signers = trio.run(_operations, remote, node, keepers, closed)
+    if not operations:
+        say(f"{' and '.join(keepers)} {'wants' if len(keepers) == 1 else 'want'} that already")
+    else:
+        send(remote, signers, [], lambda decimals: operations, node, simulate, timeout_s, max_fee, as_json)
+    answer, _ = read_view(directory, node, lambda client, names: client.readers())
+    if as_json and not operations:
+        emit_statement("readers", answer)
+    say(_told(answer.statement))
+
+
+def _keepers_here(remote: Remote) -> list[str]:
+    """Those who keep a register and whose keys are here. InvalidInput if there is none."""
+    from p2pledger.primitives.errors import InvalidInput
+
+    keepers = dict.fromkeys(register.depository for register in remote.consortium.genesis.registers)
+    found = [name for name in keepers if name in remote.consortium.member_keys]
+    if not found:
+        why = f"registers are kept by {', '.join(keepers)}"
+        raise InvalidInput("no keeper's key is here", where=str(remote.directory / "keys"), why=why, code="no_key")
+    return found
+
+
+async def _operations(remote: Remote, node: str, keepers: list[str], closed: bool) -> tuple[list[Operation], list[str]]:
+    """What they have to say, and those of them who have to sign it."""
+    from p2pledger.cluster.readers import decision
+
+    accounts = {remote.consortium.account(name): name for name in keepers}
+    async with remote.connect(node=node) as client:
+        operations = await decision(client, list(accounts), closed=closed)
+        needed = (await client.signers([_encoded(operation) for operation in operations])).statement.accounts
+    return operations, [accounts[account] for account in needed]
+
+
+def _encoded(operation: Operation) -> bytes:
+    from p2pledger.primitives.codec import encode
+
+    return encode(operation.values())
+
+
+def _told(found: Readers) -> str:
+    wanting = sum(line.wants_closed for line in found.keepers)
+    state = "closed: each reads what concerns him" if found.is_closed else "open: everybody reads everything"
+    return f"{state} ({wanting} of {counted(len(found.keepers), 'keeper')} of registers want it closed)"

@@ -1,0 +1,241 @@
+"""p2pledger recovery: appoint guardians, and replace the lost or stolen keys of an account."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted
+from p2pledger.cli.shared.draft_output import DraftOption
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.sending import TimeoutOption
+from p2pledger.cli.shared.views import LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+from p2pledger.cli.trading.market import send_operation
+from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from p2pledger.api.questions import Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.keys import KeyLine, Recovery
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Replace lost or stolen keys.", no_args_is_help=True)
+
+ByOption = Annotated[list[str], typer.Option("--by", metavar="WHO", help="Who signs; repeat it for each.")]
+NewKeyOption = Annotated[
+    list[str], typer.Option("--new-key", metavar="KEY", help="A public key, or its key file; may be repeated.")
+]
+NeededOption = Annotated[int, typer.Option("--keys-needed", min=1, help="How many of the new keys must sign.")]
+HoursOption = Annotated[int, typer.Option("--lock-hours", help="The time lock before new keys take effect.")]
+
+
+@app.command()
+@command
+def show(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Show the keys of an account, its guardians, and its latest recovery.
+
+    \b
+    Example: p2pledger recovery show broker-1
+    """
+    answer, names = _read(who, directory, node, reader)
+    if as_json:
+        emit_statement("recovery", answer)
+    else:
+        print(_text(answer.statement, names))
+
+
+@app.command("set")
+@command
+def set_guardians(
+    who: WhoArgument,
+    guardian: Annotated[
+        list[str] | None, typer.Option("--guardian", metavar="WHO", help="Repeat it for each guardian.")
+    ] = None,
+    threshold: Annotated[
+        int | None, typer.Option("--threshold", help="How many must agree; more than half if not given.")
+    ] = None,
+    lock_hours: HoursOption = 48,
+    may_suspend: Annotated[
+        bool, typer.Option("--may-suspend", help="Let them switch your keys off during the time lock.")
+    ] = False,
+    none: Annotated[bool, typer.Option("--none", help="Remove all guardians.")] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    draft: DraftOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Name the guardians of an account. A later change waits for the time lock in force.
+
+    \b
+    Example: p2pledger recovery set broker-1 --guardian CCDC --guardian CSDC --guardian ICBC
+    """
+    if none == bool(guardian):
+        raise InvalidInput("it is not clear who the guardians are", hint="Give --guardian, or --none", code="usage")
+    majority = len(guardian) // 2 + 1 if guardian else 0
+    fields = {
+        "guardians": _listed(guardian or ()),
+        "threshold": str(majority if threshold is None else threshold),
+        "lock_hours": str(lock_hours),
+        "may_suspend": str(may_suspend),
+    }
+    _send("set_recovery", who, fields, directory, node, timeout, draft, as_json)
+
+
+@app.command()
+@command
+def start(
+    who: WhoArgument,
+    new_key: NewKeyOption,
+    by: ByOption,
+    keys_needed: NeededOption = 1,
+    suspend: Annotated[bool, typer.Option("--suspend", help="Switch the present keys off at once.")] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    draft: DraftOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """As guardians, give an account new keys after its time lock.
+
+    \b
+    Example: p2pledger recovery start broker-1 --new-key new.json --by CCDC --by CSDC
+    """
+    fields = {"guardians": _listed(by), "policy": _policy(new_key, keys_needed), "suspend": str(suspend)}
+    _send("start_recovery", who, fields, directory, node, timeout, draft, as_json)
+
+
+@app.command()
+@command
+def order(
+    who: WhoArgument,
+    new_key: NewKeyOption,
+    by: ByOption,
+    document: Annotated[
+        Path, typer.Option("--document", metavar="FILE", help="The legal basis. Only its SHA-256 hash is sent.")
+    ],
+    keys_needed: NeededOption = 1,
+    lock_hours: HoursOption = 72,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    draft: DraftOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """As two regulators, give an account new keys after a time lock.
+
+    \b
+    Example: p2pledger recovery order broker-1 --new-key new.json --by CSRC --by court --document ruling.pdf
+    """
+    from hashlib import file_digest
+
+    if len(by) != 2:
+        raise InvalidInput("an order needs two regulators", hint="Give --by twice", code="usage")
+    with document.open("rb") as file:
+        digest = file_digest(file, "sha256").hexdigest()
+    fields = {"authority": by[0], "approver": by[1], "document": digest, "lock_hours": str(lock_hours)}
+    fields["policy"] = _policy(new_key, keys_needed)
+    _send("order_recovery", who, fields, directory, node, timeout, draft, as_json)
+
+
+@app.command()
+@command
+def cancel(
+    who: WhoArgument,
+    by: ByOption,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    draft: DraftOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Stop a pending recovery: as the account with one guardian, as enough guardians, or as two regulators.
+
+    \b
+    Example: p2pledger recovery cancel broker-1 --by broker-1 --by ICBC
+    """
+    latest = _read(who, directory, node)[0].statement.latest
+    if not latest or latest[0].status != "pending":
+        why = f"the latest one is {latest[0].status}" if latest else ""
+        raise InvalidInput(f"{who} has no pending recovery", why=why, code="no_recovery")
+    fields = {"number": str(latest[0].number), "by": _listed(by)}
+    _send("cancel_recovery", who, fields, directory, node, timeout, draft, as_json)
+
+
+def _send(
+    operation: str,
+    who: str,
+    fields: dict[str, str],
+    directory: Path,
+    node: str,
+    timeout_s: float,
+    draft: Path | None,
+    as_json: bool,
+) -> None:
+    send_operation(operation, {"account": who, **fields}, None, directory, node, False, timeout_s, None, as_json, draft)
+    if not (draft or as_json):
+        show(who, directory, node)
+
+
+def _read(who: str, directory: Path, node: str, reader: str = "") -> tuple[Viewed[Recovery], Names]:
+    return read_view(directory, node, lambda client, names: client.recovery(account_named_by(names, who)), reader)
+
+
+def _listed(names: Sequence[str]) -> str:
+    import json
+
+    return json.dumps(list(names))  # A name may have a comma in it.
+
+
+def _policy(keys: Sequence[str], needed: int) -> str:
+    from nacl.bindings import crypto_core_ed25519_is_valid_point
+
+    from p2pledger.cluster.keyfiles import KeyFile
+
+    found = []
+    for key in keys:
+        if Path(key).exists() or not re.fullmatch("[0-9a-fA-F]+", key):
+            found.append(KeyFile.load(Path(key)).keypair.public_key.hex())
+        elif len(key) == 64 and crypto_core_ed25519_is_valid_point(bytes.fromhex(key)):
+            found.append(key)
+        else:
+            hint = "Copy the line 'public key' of: p2pledger keys show FILE"
+            raise InvalidInput(f"{key[:8]}... is no Ed25519 public key", hint=hint, code="bad_field")
+    return f"{needed} of {', '.join(found)}"
+
+
+def _text(told: Recovery, names: Names) -> str:
+    from p2pledger.api.drafts import aligned
+
+    def keys(threshold: int, lines: Sequence[KeyLine]) -> str:
+        return f"{threshold} of " + ", ".join(one.key.hex() + f":{one.weight}" * (one.weight > 1) for one in lines)
+
+    def named(accounts: Sequence[bytes]) -> str:
+        return ", ".join(who_text(names, one) for one in accounts)
+
+    rows = [("keys", keys(told.threshold, told.keys) + " (suspended)" * told.is_suspended)]
+    if all(policy.effective_ms for policy in told.policies):
+        rows.append(("guardians", "none"))
+    for policy in told.policies:
+        said = f"{policy.threshold} of {named(policy.guardians)}; time lock {counted(policy.lock_hours, 'hour')}"
+        said = said + "; they may suspend the keys" * policy.may_suspend if policy.guardians else "none"
+        when = time_text(policy.effective_ms)
+        rows.append(("next guardians", f"{said}; not before {when}") if when else ("guardians", said))
+    for line in told.latest:
+        how = f"ordered by {named(line.by)}" if line.document else f"started by {named(line.by)}"
+        rows += [(f"recovery {line.number}", f"{line.status}, {how}"), ("new keys", keys(line.threshold, line.keys))]
+        rows += [("document", line.document.hex())] if line.document else []
+        rows.append(("end of time lock", time_text(line.effective_ms)))
+    return aligned(rows)

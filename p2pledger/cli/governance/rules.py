@@ -1,0 +1,220 @@
+"""p2pledger rules: show the rules version in force, and activate the next with the approval of a quorum.
+
+A change is passed around as a file: *propose* writes it, each validator signs it with *approve*, and *submit* sends it.
+Rules version 1 has no transaction for this, so there *submit* copies the file into the directories of the nodes.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, emit, say
+from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
+
+if TYPE_CHECKING:
+    from p2pledger.cluster.consortium import Consortium
+    from p2pledger.cluster.rules import RulesStanding
+    from p2pledger.server.rules_file import RulesProposal
+
+__all__ = ["app"]
+
+app = typer.Typer(help="By which rules blocks are executed, and how that changes.", no_args_is_help=True)
+
+FileArgument = Annotated[Path, typer.Argument(help="The file of the proposal.")]
+
+
+@app.command()
+@command
+def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
+    """Show the rules version in force, the one that is to come, and the newest that this program knows.
+
+    \b
+    Example: p2pledger rules show
+    """
+    import trio
+
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.cluster.rules import rules_standing
+    from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS
+
+    remote = Remote(directory)
+    standing = trio.run(rules_standing, remote, node)
+    blocks = remote.consortium.genesis.parameters.epoch_blocks
+    if as_json:
+        values = {
+            "height": standing.height,
+            "epoch": standing.epoch,
+            "epoch_blocks": blocks,
+            "in_force": standing.in_force,
+            "known": NEWEST_RULES,
+            "activated": [
+                {"version": version, "epoch": epoch, "from_height": epoch * blocks + 1}
+                for version, epoch in standing.to_come
+            ],
+        }
+        emit("p2pledger.rules/1", values)
+        return
+    print(f"in force   {standing.in_force}")
+    for version, epoch in standing.to_come:
+        print(f"activated  {version} from height {epoch * blocks + 1:,} on (epoch {epoch:,})")
+    print(f"known      {NEWEST_RULES}")
+    end = (standing.epoch + 1) * blocks
+    say(f"height {standing.height:,}, epoch {standing.epoch:,}, which ends with height {end:,}")
+    if any(version not in RULES_VERSIONS for version, _ in standing.to_come):
+        say("this program does not know what is to come: its nodes stop before that height; install a newer one")
+
+
+@app.command()
+@command
+def propose(
+    file: FileArgument,
+    epoch: Annotated[
+        int | None, typer.Option("--epoch", min=1, help="From which epoch on.", show_default="the one after the next")
+    ] = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Write a proposal for the next rules version. The file must not exist.
+
+    Every node should run a program that knows the version before it is submitted: others stop when it comes.
+
+    \b
+    Example: p2pledger rules propose rules.json
+    """
+    import trio
+
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.cluster.rules import rules_standing
+    from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
+    from p2pledger.primitives.chain.activation import NEWEST_RULES
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.server.rules_file import RulesProposal
+
+    remote = Remote(directory)
+    standing = trio.run(rules_standing, remote, node)
+    newest = max([standing.in_force, *(version for version, _ in standing.to_come)])
+    if newest >= NEWEST_RULES:
+        raise InvalidInput(
+            f"there is nothing after rules version {newest}",
+            why=f"this program knows versions up to {NEWEST_RULES}",
+            code="no_newer_rules",
+        )
+    earliest = max([standing.epoch + EPOCHS_AHEAD, *(since + 1 for _, since in standing.to_come)])
+    if epoch is not None and epoch < earliest:
+        raise InvalidInput(f"epoch {epoch} is too early", hint=f"The first that is open: {earliest}", code="bad_epoch")
+    if epoch is not None and epoch >= 2**64:
+        raise InvalidInput(
+            f"epoch {epoch} will never come", hint=f"The first that is open: {earliest}", code="bad_epoch"
+        )
+    genesis = remote.consortium.genesis
+    proposal = RulesProposal(genesis.network_id, NEWEST_RULES, earliest if epoch is None else epoch)
+    proposal.save(file, fresh=True)
+    _show(proposal, file, remote.consortium, as_json)
+
+
+@app.command()
+@command
+def approve(
+    file: FileArgument,
+    validator: Annotated[str, typer.Argument(help="Who approves: a validator whose node key lies here.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Sign a proposal with a validator's node key. Nothing runs or is sent: the key may lie on another machine.
+
+    \b
+    Example: p2pledger rules approve rules.json CCDC
+    """
+    from p2pledger.cluster.approving import approve
+    from p2pledger.cluster.consortium import Consortium
+    from p2pledger.server.rules_file import RulesProposal
+
+    proposal = approve(RulesProposal.load(file), file, validator, directory)
+    _show(proposal, file, Consortium.load(directory), as_json)
+
+
+@app.command()
+@command
+def submit(
+    file: FileArgument,
+    payer: Annotated[
+        str,
+        typer.Option("--payer", help="The member who hands it in; CCDC if not given. Nobody under rules version 1."),
+    ] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    simulate: SimulateOption = False,
+    timeout: TimeoutOption = 60.0,
+    max_fee: MaxFeeOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Hand in a proposal that a quorum has approved.
+
+    Under rules version 1 the file goes into the directory of each node, which reads it while it runs. A node on another
+    machine needs it there too, as rules.json.
+
+    \b
+    Example: p2pledger rules submit rules.json
+    """
+    import trio
+
+    from p2pledger.cluster.approving import require_network
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.cluster.rules import lay_out, require_quorum, rules_standing
+    from p2pledger.primitives.chain.versions import Gate
+    from p2pledger.server.rules_file import RulesProposal
+
+    remote = Remote(directory)
+    proposal = RulesProposal.load(file)
+    require_network(proposal, file, remote.consortium)
+    operation = proposal.operation()
+    standing: RulesStanding = trio.run(rules_standing, remote, node)
+    if Gate.ACTIVATION_BY_OPERATION.applies(standing.in_force):
+        send(
+            remote,
+            [remote.payer(payer or "CCDC")],
+            [],
+            lambda decimals: [operation],
+            node,
+            simulate,
+            timeout,
+            max_fee,
+            as_json,
+        )
+        return
+    if payer:
+        say(f"--payer {payer} has no effect: under rules version 1 a file is read, and nobody hands it in or pays")
+    require_quorum(proposal, standing)
+    names = [] if simulate else lay_out(proposal, directory)
+    height = proposal.epoch * remote.consortium.genesis.parameters.epoch_blocks + 1
+    if as_json:
+        values = {"version": proposal.version, "epoch": proposal.epoch, "from_height": height, "nodes": names}
+        emit("p2pledger.rules.submitted/1", values)
+        return
+    print(f"rules version {proposal.version} comes into force with height {height:,}")
+    say(f"the proposal would be laid out for {directory}" if simulate else f"read by {', '.join(names)}")
+
+
+def _show(proposal: RulesProposal, file: Path, consortium: Consortium, as_json: bool) -> None:
+    approved = sorted(key.hex() for key, _ in proposal.approvals)
+    height = proposal.epoch * consortium.genesis.parameters.epoch_blocks + 1
+    values: dict[str, Any] = {
+        "file": str(file),
+        "network": proposal.network_id.hex(),
+        "version": proposal.version,
+        "epoch": proposal.epoch,
+        "from_height": height,
+        "approvals": approved,
+    }
+    if as_json:
+        emit("p2pledger.rules.proposal.show/1", values)
+        return
+    print(f"version    {proposal.version}")
+    print(f"from       height {height:,} (epoch {proposal.epoch:,})")
+    print(f"approvals  {len(approved)}")
+    say(f"{file} has {counted(len(approved), 'approval')}; next: approve it for a quorum, then submit it")

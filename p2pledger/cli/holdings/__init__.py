@@ -1,0 +1,1 @@
+"""Commands that show holdings, income and their history."""

@@ -1,0 +1,225 @@
+"""p2pledger export and sql: export and query the ledger as tables."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import replace
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
+from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.shared.index_options import (
+    AssetOption,
+    FromOption,
+    IndexOption,
+    MemoryOption,
+    PartyOption,
+    SecondsOption,
+    ToOption,
+    emit_many,
+    selected,
+)
+from p2pledger.cli.shared.views import LookOption
+from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from p2pledger.data.source import Source
+    from p2pledger.data.sql import Result
+    from p2pledger.data.tables import DataTable
+
+__all__ = ["cell_text", "export", "sql"]
+
+_PAGE: Final = 1_000
+"""Rows below one heading."""
+
+
+class FileFormat(StrEnum):
+    PARQUET = "parquet"
+    CSV = "csv"
+    JSONL = "jsonl"
+
+
+class ResultFormat(StrEnum):
+    TABLE = "table"
+    CSV = "csv"
+    JSONL = "jsonl"
+
+
+@command
+def export(
+    names: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="TABLE...", help="holdings, movements, instructions, blocks, register and more; or all."
+        ),
+    ],
+    first: FromOption = "",
+    last: ToOption = "",
+    asset: AssetOption = "",
+    party: PartyOption = "",
+    form: Annotated[FileFormat, typer.Option("--format", help="Of the files.")] = FileFormat.PARQUET,
+    out: Annotated[Path, typer.Option("--out", help="The folder; each table gets one in it.")] = Path("export"),
+    proofs: Annotated[
+        bool, typer.Option("--proofs", help="Prove each row of the register, for verify --export.")
+    ] = False,
+    dry: Annotated[bool, typer.Option("--dry", help="Print the columns, and write nothing.")] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: IndexOption = "",
+    reader: LookOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Write tables of the ledger to files, one for each 1,000 blocks. Files that exist are skipped
+    (docs/integrating/export-and-sql.md).
+
+    Needs a cluster with an index: p2pledger cluster up --index.
+
+    \b
+    Examples: p2pledger export movements holdings --from 2026-03-01 --to 2026-03-31
+              p2pledger export register --asset CND100000017@CSDC --at 2026-03-02 --format csv
+              p2pledger export all --dry
+    """
+    from p2pledger.data import export as files
+    from p2pledger.data.register_proofs import proofs_path, write_proofs
+    from p2pledger.data.tables import TABLES, table_named
+
+    named = [table_named(name) for name in dict.fromkeys(names) if name != "all"]
+    tables = list(TABLES.values()) if "all" in names else named
+    if dry:
+        _describe(tables, as_json=as_json)
+        return
+    if proofs and tables != [TABLES["register"]]:
+        hint = "Export the table ledger beside the others: 'p2pledger verify --export' checks them against it"
+        raise InvalidInput("--proofs is for the table register alone", hint=hint, code="usage")
+    done: list[dict[str, Any]] = []
+    with selected(directory, node, reader, first, last, asset, party) as (_, source):
+        if proofs:
+            source = _provable(source)
+        for each in tables:
+            if each.name == "ledger" and each not in named and not source.is_whole:
+                continue
+            for part, rows in files.export(source, each, out, form):
+                place = {"table": each.name, "file": str(part.path), "from": part.first, "to": part.last}
+                done.append({**place, "rows": rows, "skipped": rows is None})
+                if rows is not None and not as_json:
+                    print(f"{part.path}  {counted(rows, 'row')}", flush=True)
+                if proofs:
+                    if rows is not None or not proofs_path(part).exists():
+                        write_proofs(source, part)
+                    done[-1]["proofs"] = str(proofs_path(part))
+                    say(f"its proofs are in {proofs_path(part)}")
+        height, skipped = source.selection.last, sum(each["skipped"] for each in done)
+        if as_json:
+            emit(
+                "p2pledger.export/1",
+                {"network_id": source.past.genesis.network_id.hex(), "height": height, "files": done},
+            )
+        only = f"; only what {reader} may read" if source.scope else ""
+        say(f"{counted(len(done) - skipped, 'file')} written, {skipped:,} there already, up to height {height}{only}")
+
+
+def _provable(source: Source) -> Source:
+    """The state root after a block is signed with the next one, so the newest state cannot be proved."""
+    from p2pledger.data.source import Source
+
+    engine, last = source.past.genesis.engine, source.selection.last
+    if engine != "simplex":
+        hint = "Export the table ledger beside it instead"
+        raise InvalidInput(f"under {engine} nobody signs that a block is final", hint=hint, code="wrong_engine")
+    if not 0 < last == source.past.finals.newest():
+        return source
+    say(f"height {last} can be proved only after the next block; height {last - 1} answers")
+    return Source(source.past, replace(source.selection, last=last - 1))
+
+
+def _describe(tables: Sequence[DataTable], *, as_json: bool) -> None:
+    from p2pledger.data.columns import SCHEMA_VERSION
+
+    described = []
+    for each in tables:
+        columns = [(column.name, column.kind.value, column.meaning) for column in each.columns]
+        fields = [dict(zip(("name", "type", "meaning"), column, strict=True)) for column in columns]
+        described.append({"name": each.name, "row": each.row, "is_history": each.is_history, "columns": fields})
+        if not as_json:
+            print(f"{each.name}: each row is {each.row}\n{table(('column', 'type', 'meaning'), columns)}\n")
+    if as_json:
+        emit("p2pledger.tables/1", {"schema_version": SCHEMA_VERSION, "tables": described})
+
+
+@command
+def sql(
+    query: Annotated[
+        str | None, typer.Argument(help="One SELECT; - reads it from stdin. Without it the tables are listed.")
+    ] = None,
+    first: FromOption = "",
+    last: ToOption = "",
+    asset: AssetOption = "",
+    party: PartyOption = "",
+    form: Annotated[ResultFormat, typer.Option("--format", help="Of the result.")] = ResultFormat.TABLE,
+    seconds: SecondsOption = 30,
+    memory_mib: MemoryOption = 1_024,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: IndexOption = "",
+    reader: LookOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Query the ledger in SQL, read-only. The tables are those of export; the dialect is DuckDB's
+    (docs/integrating/export-and-sql.md).
+
+    Needs a cluster with an index: p2pledger cluster up --index.
+
+    \b
+    Examples: p2pledger sql "select party, asset, total from register" --at 2026-03-02
+              p2pledger sql "select asset, sum(amount) from movements group by asset" --format csv
+    """
+    from p2pledger.data.sql import Limits, Session
+    from p2pledger.primitives.text.saved_text import text_of
+
+    if query is None:
+        from p2pledger.data.tables import TABLES
+
+        _describe(list(TABLES.values()), as_json=as_json)
+        return
+    if as_json and form is not ResultFormat.TABLE:
+        raise InvalidInput(f"--json and --format {form} exclude each other", code="usage")
+    if query == "-":
+        query = text_of(sys.stdin.buffer.read(), "stdin")
+    with (
+        closing(Session(Limits(seconds, memory_mib))) as session,
+        selected(directory, node, reader, first, last, asset, party) as (folder, source),
+    ):
+        result, height = session.query(folder, source.selection, query), source.selection.last
+        if as_json:
+            names = [column.name for column in result.columns]
+            emit_many("p2pledger.sql/1", {"height": height, "columns": names}, "rows", result.rows())
+        elif form is ResultFormat.TABLE:
+            _print(result)
+        else:
+            from p2pledger.data.formats import csv_lines, json_lines
+
+            lines = (csv_lines if form is ResultFormat.CSV else json_lines)(result.columns, result.rows())
+            sys.stdout.buffer.writelines(line.encode() for line in lines)
+        sys.stdout.flush()
+        only = f"; only from what {reader} may read" if source.scope else ""
+        say(f"{counted(result.count, 'row')} at height {height}{only}")
+
+
+def _print(result: Result) -> None:
+    from p2pledger.data.columns import Kind
+    from p2pledger.data.source import pages
+
+    titles = [column.name for column in result.columns]
+    right = [column.name for column in result.columns if column.kind in (Kind.INTEGER, Kind.AMOUNT)]
+    for page in pages(result.rows(), _PAGE) if result.count else [[]]:
+        print(table(titles, [[cell_text(value) for value in row] for row in page], right))
+
+
+def cell_text(value: Any) -> str:
+    """A value of a query's result, for a table."""
+    return "" if value is None else value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

@@ -1,0 +1,103 @@
+"""p2pledger follow and cluster index: stream the events of an account as JSON lines, and manage the index."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, emit
+from p2pledger.cli.shared.views import ReaderOption, WhoArgument
+
+if TYPE_CHECKING:
+    from p2pledger.api.events import Event
+    from p2pledger.primitives.responses.history import IndexStatus
+
+__all__ = ["follow", "index"]
+
+
+@command
+def follow(
+    who: WhoArgument,
+    after: Annotated[
+        str,
+        typer.Option(
+            "--after",
+            metavar="PLACE",
+            help="The cursor of the last event that you have, a height, or 'now'; the beginning if not given.",
+        ),
+    ] = "",
+    until: Annotated[
+        str, typer.Option("--until", metavar="HEIGHT", help="Where to end: a height, or 'now'; never if not given.")
+    ] = "",
+    asset: Annotated[str, typer.Option("--asset", help="Only movements of this asset, such as CNY@ICBC.")] = "",
+    reader: ReaderOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+) -> None:
+    """Print all that happened to an account, and what happens from now on: one JSON object a line.
+
+    Each event comes once, in order, whatever caused it. To go on behind the last one, whatever was restarted
+    meanwhile, give its "cursor" to --after. Needs a cluster with an index: p2pledger cluster up --index.
+
+    \b
+    Examples: p2pledger follow broker-1
+              p2pledger follow broker-1 --until now
+              p2pledger follow broker-1 --asset CNY@ICBC --after now
+    """
+    import json
+
+    import trio
+
+    from p2pledger.api.ledger import Ledger
+    from p2pledger.cluster.remote import Remote, decimals_of
+    from p2pledger.primitives.names import asset_id
+
+    remote = Remote(directory)
+    member = reader or (who if who in remote.consortium.member_keys else "")
+
+    async def run() -> None:
+        async with remote.connect(member, node) as client:
+            if asset:  # Of one that does not exist nothing would ever be told.
+                await decimals_of(client, [asset_id(asset)])
+            end = int(until) if until.isdecimal() else until or None
+            async for event in Ledger(client, ()).events(who, asset=asset, after=after, until=end):
+                print(json.dumps(_plain(event), ensure_ascii=False), flush=True)
+
+    trio.run(run)
+
+
+def _plain(event: Event) -> dict[str, Any]:
+    from dataclasses import asdict
+    from decimal import Decimal
+
+    def plain(value: object) -> object:
+        if isinstance(value, bytes):
+            return value.hex()
+        return f"{value:f}" if isinstance(value, Decimal) else value
+
+    said = {name: plain(value) for name, value in asdict(event).items()}
+    return {"event": type(event).__name__.lower(), "time": event.time.isoformat(timespec="milliseconds"), **said}
+
+
+@command
+def index(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
+    """Show which node keeps the past by account, how far its index is, and what that takes of the disk."""
+    import trio
+
+    from p2pledger.api.index import index_of
+    from p2pledger.cluster.remote import Remote
+
+    async def run() -> tuple[str, IndexStatus]:
+        async with Remote(directory).connect(node=node) as client:
+            found = await index_of(client)
+            return found.node.name, await found.index_status()
+
+    name, status = trio.run(run)
+    if as_json:
+        values = {"node": name, "height": status.height, "final_height": status.final_height}
+        emit("p2pledger.cluster.index/1", {**values, "size_bytes": status.size_bytes})
+        return
+    behind = status.final_height - status.height
+    print(f"{name}: height {status.height}, {behind or 'nothing'} behind, {status.size_bytes / 2**20:,.1f} MiB")

@@ -1,0 +1,117 @@
+"""p2pledger actions and income: show the corporate actions of an asset, and the entitlements of a party."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import (
+    AtOption,
+    LookOption,
+    WhoArgument,
+    day_text,
+    emit_statement,
+    read_view,
+    time_text,
+    who_text,
+)
+
+if TYPE_CHECKING:
+    from p2pledger.primitives.responses.views import ActionLine, IncomeLine
+
+__all__ = ["actions", "income"]
+
+
+@command
+def actions(
+    asset: Annotated[str, typer.Argument(metavar="ASSET", help="Such as CND100000017@CSDC.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    at: AtOption = "",
+) -> None:
+    """List what an asset pays to its holders, when, and what happens next.
+
+    \b
+    Example: p2pledger actions CND100000017@CSDC
+    """
+    from p2pledger.primitives.names import asset_id, asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    named = asset_id(asset)
+    answer, _ = read_view(directory, node, lambda client, names: client.actions(named), at=at, asset=named)
+    if as_json:
+        emit_statement("actions", answer)
+        return
+
+    def money(line: ActionLine, amount: int) -> str:
+        return f"{amount_text(amount, line.money_decimals)} {asset_text(line.money)}"
+
+    def terms(line: ActionLine) -> str:
+        rate = f" at {line.rate}" if line.rate else ""
+        return f"{money(line, line.amount)} for {amount_text(line.per, line.decimals)}{rate}"
+
+    lines = answer.statement.lines
+    if lines:
+        print(
+            listing(
+                lines,
+                ("id", lambda line: line.action.hex()),
+                ("what", lambda line: line.kind),
+                ("pays", terms),
+                ("record day", lambda line: day_text(line.record_day)),
+                ("paid from", lambda line: time_text(line.pay_ms)),
+                (">due", lambda line: amount_text(line.due, line.money_decimals)),
+                (">paid", lambda line: amount_text(line.paid, line.money_decimals)),
+                ("", lambda line: line.status),
+                ("next", lambda line: line.next),
+            )
+        )
+    say(f"{counted(len(lines), 'corporate action')} of {asset} at height {answer.height}")
+
+
+@command
+def income(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show what a party is due from what it holds: interest and dividends that are announced and not paid yet.
+
+    \b
+    Example: p2pledger income broker-2
+    """
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    answer, names = read_view(
+        directory, node, lambda client, names: client.income(account_named_by(names, who)), reader, at=at
+    )
+    if as_json:
+        emit_statement("income", answer)
+        return
+
+    def units(line: IncomeLine) -> str:
+        return f"{amount_text(line.units, line.decimals)} {asset_text(line.asset)}"
+
+    lines = answer.statement.lines
+    if lines:
+        print(
+            listing(
+                lines,
+                ("account", lambda line: who_text(names, line.account)),
+                ("holds", units),
+                (">is due", lambda line: f"{amount_text(line.amount, line.money_decimals)} {asset_text(line.money)}"),
+                ("paid from", lambda line: time_text(line.pay_ms)),
+                ("", lambda line: "fixed" if line.is_fixed else "as of now"),
+                ("next", lambda line: line.next),
+            )
+        )
+    say(f"{counted(len(lines), 'payment')} for {who} at height {answer.height}")

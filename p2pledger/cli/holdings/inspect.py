@@ -1,0 +1,302 @@
+"""p2pledger holdings and p2pledger block: show balances and blocks."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.shared.views import AtOption, LookOption, asked_at, time_of, who_text
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from p2pledger.api.block_contents import Ended
+    from p2pledger.api.client import BlockAnswer, Client, HoldingsAnswer
+    from p2pledger.cluster.consortium import Consortium
+    from p2pledger.primitives.chain.blocks import Block
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.views import SettledLine
+    from p2pledger.primitives.schema.forms import Operation
+
+block_app = typer.Typer(help="Look at blocks.", no_args_is_help=True)
+
+
+@block_app.callback()
+def block() -> None:
+    """Look at blocks."""
+
+
+@command
+def holdings(
+    member: Annotated[str, typer.Argument(help="A member's name, such as broker-1.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show what a member holds: free, and locked.
+
+    \b
+    Examples: p2pledger holdings broker-1
+              p2pledger holdings broker-1 --at 2026-03-02
+    """
+    import trio
+
+    from p2pledger.cluster.remote import Remote, decimals_of
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    remote = Remote(directory)
+    account = remote.consortium.account(member)
+
+    async def run() -> tuple[HoldingsAnswer, dict[bytes, int], dict[str, str]]:
+        async with remote.connect(reader or remote.if_here(member), node) as client, asked_at(client, at) as asked:
+            answer = await asked.holdings(account)
+            return answer, await decimals_of(client, [line.asset for line in answer.lines]), time_of(asked)
+
+    answer, decimals, time = trio.run(run)
+    if as_json:
+        emit(
+            "p2pledger.holdings/1",
+            {
+                "member": member,
+                "account": account.hex(),
+                "height": answer.height,
+                **time,
+                "holdings": [
+                    {
+                        "asset": asset_text(line.asset),
+                        "free": line.free,
+                        "locked": line.locked,
+                        "decimals": decimals[line.asset],
+                    }
+                    for line in answer.lines
+                ],
+            },
+        )
+        return
+    rows = [
+        (
+            asset_text(line.asset),
+            amount_text(line.free, decimals[line.asset]),
+            amount_text(line.locked, decimals[line.asset]),
+        )
+        for line in answer.lines
+    ]
+    print(table(("asset", "free", "locked"), rows, right=("free", "locked")))
+    say(f"{member} at height {answer.height}")
+
+
+@block_app.command()
+@command
+def show(
+    height: Annotated[int, typer.Argument(min=0, max=2**63 - 1, help="The block's height.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """Print a block: its operations, and what settled in it, with who gave what to whom.
+
+    \b
+    Example: p2pledger block show 12
+    """
+    import trio
+
+    from p2pledger.api.block_contents import kept_block, taken_in, transactions_of
+    from p2pledger.cli.shared.names import known_names
+    from p2pledger.cluster.remote import Remote, table_rows
+    from p2pledger.ledger.tables import Table, ValidatorsRow
+    from p2pledger.primitives.chain.blocks import Block
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.reasons import Reason
+    from p2pledger.primitives.text.amounts import amount_text
+
+    remote = Remote(directory)
+    consortium = remote.consortium
+    seats = {seat.key: seat.name for seat in consortium.genesis.validators}
+
+    async def run() -> tuple[BlockAnswer, Block, int, list[Ended], Names, list[SettledLine]]:
+        async with remote.connect(reader, node) as client:
+            answer = await client.block(height)
+            found = Block.decode(answer.block)
+            if height and found.header.proposer not in seats:
+                _, tables = await table_rows(client, (Table.VALIDATORS,))
+                for row in tables[Table.VALIDATORS].values():
+                    seats.update({seat.key: seat.name for seat in ValidatorsRow.decode(row).members})
+            before_ms = 0
+            if height and (below := await kept_block(client, height - 1)):
+                before_ms = Block.decode(below.block).header.time_ms
+            ended = await transactions_of(client, consortium.genesis, answer)
+            names = await known_names(client, remote)
+            settled = await _settled(client, height)
+            settled += await taken_in(client, consortium.genesis, height, ended, names.decimals)
+            return answer, found, before_ms, ended, names, settled
+
+    answer, found, before_ms, transactions, names, settled = trio.run(run)
+    rows: list[dict[str, Any]] = []
+    for signed, code in transactions:
+        outcome = Reason(code).title
+        for operation in signed.transaction.operations:
+            told = _row_of(operation, consortium, names)
+            rows.append({"transaction": signed.id.hex(), **told, "outcome": outcome})
+    moved = [
+        {
+            "what": f"{line.what} {line.name}",
+            "id": line.id.hex(),
+            "from": who_text(names, line.giver),
+            "to": who_text(names, line.taker),
+            "asset": asset_text(line.asset),
+            "amount": amount_text(line.amount, line.decimals),
+        }
+        for line in settled
+    ]
+    header = found.header
+    seat = seats.get(header.proposer, "nobody")
+    if as_json:
+        emit(
+            "p2pledger.block/1",
+            {
+                "height": found.height,
+                "id": found.id.hex(),
+                "parent": header.parent.hex(),
+                "view": header.view,
+                "epoch": header.epoch,
+                "proposer": seat,
+                "after_ms": before_ms,
+                "time_ms": header.time_ms,
+                "batches": [digest.hex() for digest in found.digests],
+                "transactions": len(transactions),
+                "parent_state_root": header.parent_state_root.hex(),
+                "own_certificate": bool(answer.finalisation),
+                "operations": rows,
+                "settled": moved,
+            },
+        )
+        return
+    print(f"block      {found.height}  {found.id.hex()}")
+    print(f"parent     {found.height - 1 if found.height else 'genesis'}  {header.parent.hex()}")
+    print(f"proposer   {seat}, view {header.view}")
+    since = _moment(before_ms) if before_ms else "a pruned block"
+    print(f"time span  after {since} to {_moment(header.time_ms)}" if found.height else "time span  none")
+    part = f" for {reader or 'you'}" if found.digests and not answer.codes else ""
+    content = f"{counted(len(found.digests), 'batch', 'batches')}, {counted(len(transactions), 'transaction')}{part}"
+    print(f"content    {content}")
+    if rows:
+        print()
+        titles = ("transaction", "what", "from", "to", "asset", "amount", "outcome")
+        cells = [[row["transaction"][:12], *(row[title] for title in titles[1:])] for row in rows]
+        print(table(titles, cells, right=("amount",)))
+    if moved:
+        columns = ("from", "to", "asset", "amount")
+        cells = [[row["what"], *(row[title] for title in columns)] for row in moved]
+        print(f"\n{table(('settled', *columns), cells, right=('amount',))}")
+
+
+async def _settled(client: Client, height: int) -> list[SettledLine]:
+    """All that changed hands by objects of the ledger."""
+    lines: list[SettledLine] = []
+    while True:
+        page = (await client.settled(height, skip=len(lines))).statement
+        lines += page.lines
+        if not page.lines or len(lines) >= page.count:
+            return lines
+
+
+def _row_of(operation: Operation, consortium: Consortium, names: Names) -> dict[str, str]:
+    """One operation in the words of a trade table."""
+    from p2pledger.primitives.chain.transactions import (
+        Define,
+        Issue,
+        Lock,
+        Open,
+        Pay,
+        Redeem,
+        Release,
+        Report,
+        SetFinality,
+        SetPolicy,
+        SetValidators,
+        Stake,
+        Transfer,
+        Unstake,
+    )
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    decimals = names.decimals
+
+    def name(account: bytes) -> str:
+        return names.name_of(account) or consortium.name_of(account)
+
+    nodes = {key: node for node, key in consortium.node_keys_by_genesis.items()}
+
+    def row(
+        what: str, giver: str, receiver: str, asset: bytes | None = None, units: int | None = None
+    ) -> dict[str, str]:
+        amount = "" if asset is None or units is None else amount_text(units, decimals.get(asset, 0))
+        return {
+            "what": what,
+            "from": giver,
+            "to": receiver,
+            "asset": "" if asset is None else asset_text(asset),
+            "amount": amount,
+        }
+
+    match operation:
+        case Transfer(source, target, asset, amount):
+            return row("transfer", name(source), name(target), asset, amount)
+        case Lock(account, asset, amount, controller):
+            return row("lock", name(account), name(controller), asset, amount)
+        case Release(account, asset, amount, controller):
+            return row("release", name(controller), name(account), asset, amount)
+        case Issue(asset, target, amount):
+            return row("issue", "", name(target), asset, amount)
+        case Redeem(asset, source, amount):
+            return row("redeem", name(source), "", asset, amount)
+        case Define(asset, _, _, issuer, title):
+            return row(f"define {title}", name(issuer), "", asset)
+        case Open(opener, _, _):
+            return row("open account", name(opener), "")
+        case SetPolicy(account, _):
+            return row("set policy", name(account), "")
+        case Pay(source, target, amount):
+            return {**row("pay", name(source), name(target)), "amount": f"{amount:,}"}
+        case Stake(account, amount, _, key):
+            return {**row("stake", name(account), nodes.get(key, key.hex())), "amount": f"{amount:,}"}
+        case Unstake(account, _):
+            return row("unstake", "", name(account))
+        case SetFinality(asset, confirmations):
+            return row(f"set finality {confirmations}", "", "", asset)
+        case SetValidators(epoch, seats, _):
+            return row(f"seat {len(seats)} validators from epoch {epoch}", "", "")
+        case Report():
+            return row("report a contradiction", "", "")
+    return _other_row(operation, row, name)
+
+
+def _other_row(
+    operation: Operation, row: Callable[..., dict[str, str]], name: Callable[[bytes], str]
+) -> dict[str, str]:
+    """An operation of the market by its form: its first two accounts, its first asset, and the amount beside it."""
+    from p2pledger.primitives.schema.forms import Account, Amount, AssetName, operation_name
+
+    def first(kind: type[Any], count: int) -> list[Any]:
+        values = [getattr(operation, item.name) for item in operation.form if isinstance(item, kind)]
+        return [value for value in values if value][:count]
+
+    accounts = [name(account) for account in first(Account, 2)]
+    [asset], [amount] = first(AssetName, 1) or [None], first(Amount, 1) or [None]
+    what = operation_name(type(operation)).replace("_", " ")
+    giver, receiver = (*accounts, "", "")[:2]
+    return row(what, giver, receiver, asset, amount)
+
+
+def _moment(time_ms: int) -> str:
+    from datetime import UTC, datetime
+
+    return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S.%f")[:-3] + " UTC"

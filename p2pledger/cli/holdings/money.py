@@ -1,0 +1,69 @@
+"""p2pledger money: show the money supply and its backing."""
+
+from __future__ import annotations
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, listing, say
+from p2pledger.cli.shared.views import AtOption, emit_statement, read_view
+
+__all__ = ["money_app"]
+
+money_app = typer.Typer(help="The money on the ledger.", no_args_is_help=True)
+
+
+@money_app.callback()
+def money() -> None:
+    """The money on the ledger."""
+
+
+@money_app.command("supply")
+@command
+def money_supply(
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    at: AtOption = "",
+) -> None:
+    """Show all money: base money and the money of each bank, what stands behind it, and the totals.
+
+    \b
+    Example: p2pledger money supply
+    """
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    answer, _ = read_view(directory, node, lambda client, names: client.money_supply(), at=at)
+    if as_json:
+        emit_statement("money.supply", answer)
+        return
+    print(
+        listing(
+            answer.statement.lines,
+            ("asset", lambda line: asset_text(line.asset)),
+            ("kind", lambda line: line.kind),
+            ("of", lambda line: line.bank_name),
+            (">circulating", lambda line: amount_text(line.circulating, line.decimals)),
+            (">attested", lambda line: amount_text(line.attested, line.decimals) if line.as_of_ms else ""),
+            (">reserves", lambda line: amount_text(line.reserves, line.decimals) if line.kind == "bank" else ""),
+            (">waiting", lambda line: amount_text(line.waiting, line.decimals) if line.waiting else ""),
+            (
+                "",
+                lambda line: ", ".join(["quarantined"] * line.is_quarantined + ["does not count"] * (not line.counts)),
+            ),
+        )
+    )
+    print()
+    print(
+        listing(
+            answer.statement.totals,
+            ("currency", lambda line: line.currency),
+            (">base money", lambda line: amount_text(line.base, line.decimals)),
+            (">of it reserves", lambda line: amount_text(line.reserves, line.decimals)),
+            (">bank money", lambda line: amount_text(line.bank_money, line.decimals)),
+            (">held by the public", lambda line: amount_text(line.held_by_public, line.decimals)),
+            ("", lambda line: "authorised money only" if line.only_authorised else ""),
+        )
+    )
+    say(f"at height {answer.height}")

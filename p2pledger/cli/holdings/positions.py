@@ -1,0 +1,223 @@
+"""p2pledger positions, holders, investor and look-through: show holdings by party and by asset."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, emit, listing, say, table
+from p2pledger.cli.shared.names import account_named_by, known_names
+from p2pledger.cli.shared.views import (
+    AtOption,
+    LookOption,
+    ReaderOption,
+    WhoArgument,
+    asked_at,
+    emit_statement,
+    read_view,
+    time_of,
+    who_text,
+)
+
+if TYPE_CHECKING:
+    from p2pledger.primitives.responses.queries import HoldersAnswer
+
+__all__ = ["holders", "investor", "look_through", "positions"]
+
+
+@command
+def positions(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show what a party or an account holds, by bucket: what for, and which orders lie on it.
+
+    \b
+    Example: p2pledger positions broker-1
+    """
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    answer, names = read_view(
+        directory, node, lambda client, names: client.positions(account_named_by(names, who)), reader, at=at
+    )
+    if as_json:
+        emit_statement("positions", answer)
+        return
+    rows = []
+    for line in answer.statement.lines:
+        for bucket in line.buckets:
+            reason = f"{bucket.what} {who_text(names, bucket.reference)}".strip()
+            held = [each for each in line.held if (each.bucket, each.reference) == (bucket.bucket, bucket.reference)]
+            for each in held:
+                reason += f"; {amount_text(each.amount, line.decimals)} under order {each.order.hex()[:8]}"
+            rows.append(
+                (
+                    who_text(names, line.account),
+                    asset_text(line.asset),
+                    bucket.bucket,
+                    amount_text(bucket.amount, line.decimals),
+                    reason.removeprefix("; "),
+                )
+            )
+    print(table(("account", "asset", "bucket", "amount", "for"), rows, right=("amount",)))
+    say(f"{who} at height {answer.height}")
+
+
+@command
+def holders(
+    asset: Annotated[str, typer.Argument(metavar="ASSET", help="Such as CND100000017@CSDC.")],
+    after: Annotated[str, typer.Option("--after", metavar="ACCOUNT", help="Go on behind this one.")] = "",
+    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="At most so many.")] = 100,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List who holds an asset, in the order of their accounts; at the end of a record day, for instance.
+
+    \b
+    Examples: p2pledger holders CND100000017@CSDC
+              p2pledger holders CND100000017@CSDC --at 2026-03-02
+    """
+    import trio
+
+    from p2pledger.cluster.remote import Remote, decimals_of
+    from p2pledger.primitives.names import asset_id
+    from p2pledger.primitives.text.amounts import amount_text
+
+    named = asset_id(asset)
+
+    remote = Remote(directory)
+
+    async def ask() -> tuple[HoldersAnswer, int, dict[bytes, str], dict[str, str]]:
+        """Asks only for the names on this page: there may be a million parties."""
+        async with remote.connect(reader, node) as client:
+            decimals = (await decimals_of(client, [named]))[named]
+            if re.fullmatch("(?:[0-9a-f]{64})?", after):
+                behind = bytes.fromhex(after)
+            else:
+                behind = account_named_by(await known_names(client, remote), after)
+            async with asked_at(client, at, named) as asked:
+                answer = await asked.holders(named, after=behind, limit=limit)
+                names = {line.account: (await asked.party(line.account)).name for line in answer.lines}
+                return answer, decimals, names, time_of(asked)
+
+    answer, decimals, names, time = trio.run(ask)
+    height, lines = answer.height, answer.lines
+    more = lines[-1].account.hex() if len(lines) == limit else ""
+    if as_json:
+        told = [
+            {
+                "account": line.account.hex(),
+                "name": names[line.account] or None,
+                "free": line.free,
+                "locked": line.locked,
+            }
+            for line in lines
+        ]
+        values = {"asset": asset, "decimals": decimals, "height": height, **time}
+        emit("p2pledger.holders/1", {**values, "holders": told, "next": more})
+        return
+    print(
+        listing(
+            lines,
+            ("holder", lambda line: names[line.account] or line.account.hex()),
+            (">free", lambda line: amount_text(line.free, decimals)),
+            (">locked", lambda line: amount_text(line.locked, decimals)),
+        )
+    )
+    say(f"{counted(len(lines), 'holder')} of {asset} at height {height}")
+    if more:
+        say(f"more: --after {more}")
+
+
+@command
+def investor(
+    who: WhoArgument,
+    reader: ReaderOption,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    at: AtOption = "",
+) -> None:
+    """Show one investor over all registers, what omnibus accounts hold for him among it; to those entitled.
+
+    \b
+    Example: p2pledger investor broker-1 --as CCDC
+    """
+    from p2pledger.primitives.text.amounts import amount_text
+
+    answer, _ = read_view(
+        directory,
+        node,
+        lambda client, names: client.investor(account_named_by(names, reader), account_named_by(names, who)),
+        reader,
+        at=at,
+    )
+    if as_json:
+        emit_statement("investor", answer)
+        return
+    print(
+        listing(
+            answer.statement.lines,
+            ("instrument", lambda line: line.instrument.rstrip(b"\0").decode()),
+            ("register", lambda line: line.register.rstrip(b"\0").decode()),
+            (">free", lambda line: amount_text(line.free, line.decimals)),
+            (">encumbered", lambda line: amount_text(line.encumbered, line.decimals)),
+            (">held for him", lambda line: amount_text(line.held_for_him, line.decimals)),
+            ("", lambda line: "mirror" if line.is_mirror else ""),
+        )
+    )
+    say(f"{who} at height {answer.height}, seen as {answer.statement.seen_as}")
+
+
+@command
+def look_through(
+    who: WhoArgument,
+    asset: Annotated[str, typer.Argument(metavar="ASSET", help="Such as CNE100000007@CSDC.")],
+    reader: ReaderOption,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    at: AtOption = "",
+) -> None:
+    """Show who stands behind an omnibus holding; to those entitled.
+
+    \b
+    Example: p2pledger look-through ACCOUNT CNE100000007@CSDC --as CSDC
+    """
+    from p2pledger.primitives.names import asset_id
+    from p2pledger.primitives.text.amounts import amount_text
+
+    named = asset_id(asset)
+    answer, _ = read_view(
+        directory,
+        node,
+        lambda client, names: client.beneficiaries(
+            account_named_by(names, reader), account_named_by(names, who), named
+        ),
+        reader,
+        at=at,
+        asset=named,
+    )
+    if as_json:
+        emit_statement("look_through", answer)
+        return
+    decimals = answer.statement.decimals
+    print(
+        listing(
+            answer.statement.lines,
+            ("beneficiary", lambda line: line.name or line.party.hex()),
+            (">amount", lambda line: amount_text(line.amount, decimals)),
+        )
+    )
+    say(f"of {amount_text(answer.statement.total, decimals)}, seen as {answer.statement.seen_as}")

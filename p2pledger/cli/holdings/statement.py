@@ -1,0 +1,189 @@
+"""p2pledger statement: print the opening balances, movements and closing balances of an account."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from decimal import Decimal
+from itertools import groupby, islice
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, say, table
+from p2pledger.cli.shared.names import account_named_by, known_names
+from p2pledger.cli.shared.report_options import CsvOption, one_format, print_csv
+from p2pledger.cli.shared.views import LookOption, WhoArgument, time_text
+from p2pledger.primitives.text.display import visible
+
+if TYPE_CHECKING:
+    from p2pledger.api.account_statement import AccountStatement, Balance, Line
+    from p2pledger.primitives.notation.operations import Names
+
+__all__ = ["statement"]
+
+_PAGE: Final = 1_000
+"""Lines below one heading: so many are in memory at once."""
+_TITLES: Final = ("time", "what", "with", "for", "bucket", "amount", "balance")
+_COLUMNS: Final = (
+    "account", "asset", "line", "time", "height", "what", "with", "for", "bucket", "amount", "balance", "transaction"
+)  # fmt: skip
+
+
+@command
+def statement(
+    who: WhoArgument,
+    first: Annotated[str, typer.Option("--from", metavar="DAY", help="The first day, such as 2026-03-01.")],
+    last: Annotated[str, typer.Option("--to", metavar="DAY", help="The last day; up to now if not given.")] = "",
+    asset: Annotated[str, typer.Option("--asset", help="Only this asset, such as CNY@ICBC.")] = "",
+    as_csv: CsvOption = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """Print a statement of account: what was there, each movement, and what is there then, by asset and bucket.
+
+    A day ends by the calendar of the register. The movements are checked against the state of the ledger at both ends:
+    exit code 1 if they do not add up. Needs a cluster with an index: p2pledger cluster up --index.
+
+    \b
+    Examples: p2pledger statement broker-1 --from 2026-03-01 --to 2026-03-31
+              p2pledger statement broker-1 --from 2026-03-01 --asset CNY@ICBC --csv > march.csv
+    """
+    import trio
+
+    from p2pledger.api.account_statement import account_statement
+    from p2pledger.cluster.remote import Remote, require_asset
+    from p2pledger.primitives.names import asset_id
+
+    show = {"json": _print_json, "csv": _print_csv, "table": _print}[one_format(as_json, as_csv)]
+    remote = Remote(directory)
+
+    async def run() -> bool:
+        async with remote.connect(reader, node) as client:
+            names = await known_names(client, remote)
+            if asset:
+                require_asset(names.decimals, asset_id(asset))
+            account = account_named_by(names, who)
+            async with account_statement(client, account, first, last, asset=asset) as found:
+                show(found, _called(names))
+                _say(who, found)
+                return not found.faults
+
+    if not trio.run(run):
+        raise SystemExit(1)
+
+
+def _called(names: Names) -> dict[bytes, str]:
+    return {account: name for name, account in names.accounts.items()}
+
+
+def _say(who: str, found: AccountStatement) -> None:
+    for span in found.spans:
+        opening, closing = span.opening, span.closing
+        by = f", by calendar {opening.calendar}" if opening.calendar else ""
+        registers = ", ".join(sorted(register.rstrip(b"\0").decode() for register in span.registers))
+        of = f" in {registers}" if len(found.spans) > 1 else ""
+        say(
+            f"{who}{of}: after the block of height {opening.height}, {time_text(opening.time_ms)}, up to that of "
+            f"height {closing.height}, {time_text(closing.time_ms)}{by}"
+        )
+    for fault in found.faults:
+        say(
+            f"DOES NOT ADD UP: {fault.bucket} {fault.asset}: {fault.opening:,f} and movements of {fault.moved:+,f} are "
+            f"not {fault.closing:,f}, which the ledger says"
+        )
+
+
+def _print(found: AccountStatement, called: dict[bytes, str]) -> None:
+    """For people: one table for each asset; a long one has its heading again on each page."""
+    lines = groupby(found.lines(), lambda line: (line.account, line.asset))
+    place, moved = next(lines, (None, iter(())))
+    for holding, parts in groupby(found.balances, lambda each: (each.account, each.asset)):
+        balances = list(parts)
+        print(f"{balances[0].asset}  {visible(called.get(holding[0], holding[0].hex()))}")
+        rows = _ends("opening", ((each.bucket, each.opening) for each in balances))
+        if place == holding:
+            while page := list(islice(moved, _PAGE - len(rows))):
+                rows += map(_row, page)
+                if len(rows) == _PAGE:
+                    _print_page(rows)
+                    rows = []
+            place, moved = next(lines, (None, iter(())))
+        _print_page([*rows, *_ends("closing", ((each.bucket, each.closing) for each in balances))])
+        print()
+
+
+def _print_page(rows: Sequence[Sequence[str]]) -> None:
+    if rows:
+        print(table(_TITLES, rows, right=("amount", "balance")))
+
+
+def _ends(what: str, balances: Iterable[tuple[str, Decimal]]) -> list[tuple[str, ...]]:
+    """The free units, and what else there is."""
+    return [
+        ("", what, "", "", bucket, "", f"{balance:,f}") for bucket, balance in balances if balance or bucket == "free"
+    ]
+
+
+def _row(line: Line) -> tuple[str, ...]:
+    words = line.what, line.counterparty, line.reference, line.bucket
+    return time_text(line.time_ms).removesuffix(" UTC"), *words, f"{line.amount:+,f}", f"{line.balance:,f}"
+
+
+def _print_csv(found: AccountStatement, called: dict[bytes, str]) -> None:
+    """For spreadsheets: in each bucket the opening balance and all amounts make the closing one."""
+    print_csv(_COLUMNS, _csv_rows(found, called))
+
+
+def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tuple[str | Decimal, ...]]:
+    def end(what: str, each: Balance, balance: Decimal) -> tuple[str | Decimal, ...]:
+        name = called.get(each.account, each.account.hex())
+        return name, each.asset, what, "", "", "", "", "", each.bucket, "", balance, ""
+
+    yield from (end("opening", each, each.opening) for each in found.balances)
+    for line in found.lines():
+        name = called.get(line.account, line.account.hex())
+        words = line.what, line.counterparty, line.reference, line.bucket
+        moment = time_text(line.time_ms).removesuffix(" UTC"), Decimal(line.height)
+        yield name, line.asset, "movement", *moment, *words, line.amount, line.balance, line.transaction.hex()
+    yield from (end("closing", each, each.closing) for each in found.balances)
+
+
+def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:
+    """One object, written line by line."""
+    from p2pledger.primitives.text.dates import time_text
+
+    def plain(item: Any, **more: object) -> str:
+        values = {name: getattr(item, name) for name in item.__dataclass_fields__}
+        told = {**values, **more}
+        return json.dumps(
+            {
+                name: value.hex() if isinstance(value, bytes) else f"{value:f}" if isinstance(value, Decimal) else value
+                for name, value in told.items()
+            },
+            ensure_ascii=False,
+        )
+
+    spans = [
+        {
+            "registers": [register.rstrip(b"\0").decode() for register in span.registers],
+            "calendar": span.opening.calendar,
+            "opening": {"height": span.opening.height, "time": time_text(span.opening.time_ms)},
+            "closing": {"height": span.closing.height, "time": time_text(span.closing.time_ms)},
+        }
+        for span in found.spans
+    ]
+    head = {"schema": "p2pledger.statement/1", "adds_up": not found.faults, "spans": spans}
+    sys.stdout.write(json.dumps(head, ensure_ascii=False)[:-1])
+    balances = (plain(each, name=called.get(each.account, "")) for each in found.balances)
+    movements = (plain(line, time=time_text(line.time_ms)) for line in found.lines())
+    for name, items in (("balances", balances), ("movements", movements)):
+        sys.stdout.write(f', "{name}": [')
+        for number, item in enumerate(items):
+            sys.stdout.write(f"{', ' if number else ''}{item}")
+        sys.stdout.write("]")
+    print("}", flush=True)

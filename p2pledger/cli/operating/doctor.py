@@ -1,0 +1,51 @@
+"""p2pledger doctor: check the machine, and the placement of validators in regions."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, JsonOption
+from p2pledger.cli.output import command, emit, say, table
+
+
+@command
+def doctor(
+    directory: Annotated[
+        Path | None,
+        typer.Option("--directory", "-d", help="Whose disk and network to check; the current folder's if not given."),
+    ] = None,
+    as_json: JsonOption = False,
+    network: Annotated[
+        Path | None, typer.Option("--network", metavar="FILE", help="A manifest that places validators in regions.")
+    ] = None,
+) -> None:
+    """Check whether this machine is fit to run nodes. Exit code 1 if something would fail.
+
+    For a cluster, an institution or a manifest it also warns of each region whose loss would stop the network.
+    """
+    import os
+
+    from p2pledger.server.config import GENESIS_FILE
+    from p2pledger.verification.machine import check_machine
+    from p2pledger.verification.region_loss import region_check
+
+    checks = check_machine((directory or Path()).absolute())
+    if directory is None and network is None:
+        usual = Path(os.environ.get("P2PLEDGER_DIRECTORY") or DEFAULT_DIRECTORY)
+        directory = Path() if Path(GENESIS_FILE).is_file() else usual
+    if regions := region_check(directory, network):
+        checks.append(regions)
+    if as_json:
+        emit("p2pledger.doctor/1", {"ok": all(check["ok"] for check in checks), "checks": checks})
+    else:
+        marks = {True: "ok", False: "FAILED"}
+        rows = [(one["name"], "WARNING" if one.get("warning") else marks[one["ok"]], one["found"]) for one in checks]
+        print(table(("check", "", "found"), rows))
+        for item in checks:
+            if item["advice"]:
+                say(f"  {item['name']}: {item['advice']}")
+    if not all(check["ok"] for check in checks):
+        raise SystemExit(1)

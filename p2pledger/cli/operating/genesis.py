@@ -1,0 +1,157 @@
+"""p2pledger genesis: assemble a genesis, which each founder signs on its own machine."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
+from p2pledger.cli.output import command, counted, emit, listing, say
+
+if TYPE_CHECKING:
+    from p2pledger.cluster.founding import Founding
+
+__all__ = ["app", "write_new"]
+
+app = typer.Typer(help="Found a network together with other institutions.", no_args_is_help=True)
+
+FoundingArgument = Annotated[Path, typer.Argument(help="The founding file.")]
+
+
+@app.command()
+@command
+def draft(
+    file: Annotated[Path, typer.Argument(help="The founding file to write; it must not exist.")],
+    cards: Annotated[list[Path], typer.Argument(help="The founders' cards. A file may hold many.")],
+    name: Annotated[str, typer.Option("--name", help="What the network is called.")],
+    settings: Annotated[
+        list[str] | None, typer.Option("--set", metavar="NAME=NUMBER", help="A parameter; may be repeated.")
+    ] = None,
+    profile: Annotated[str, typer.Option("--profile", help="consortium, private or public.")] = "consortium",
+    engine: Annotated[str, typer.Option("--engine", help="The profile's own if not given.")] = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Write a founding file from the founders' cards. It can be edited until somebody signs it.
+
+    \b
+    Example: p2pledger genesis draft founding.toml cards/*.toml --name bonds --set epoch_blocks=100
+    """
+    import re
+    import time
+
+    from p2pledger.cluster.cards import cards_in, read_toml
+    from p2pledger.cluster.founding import Founding
+    from p2pledger.primitives.errors import InvalidInput
+
+    parameters = {}
+    for text in settings or ():
+        found = re.fullmatch(r"(\w+) *= *([0-9]{1,19})", text.strip())
+        if found is None:
+            raise InvalidInput(f"{text!r} is not NAME=NUMBER", hint="For example epoch_blocks=100", code="usage")
+        parameters[found[1]] = int(found[2])
+    members = [card for path in cards for card in cards_in(read_toml(path, "card"), str(path))]
+    head = {"name": name, "time_ms": time.time_ns() // 1_000_000, "profile": profile, "engine": engine}
+    founding = Founding.make(head, parameters, members)
+    write_new(file, founding.text.encode())
+    _show(founding, file, as_json)
+    say(f"next: send {file} to all founders; each runs 'p2pledger genesis sign'")
+
+
+@app.command()
+@command
+def show(file: FoundingArgument, as_json: JsonOption = False) -> None:
+    """Check a founding file, and show its founders, quorum and hash."""
+    from p2pledger.cluster.founding import Founding
+
+    _show(Founding.load(file), file, as_json)
+
+
+@app.command()
+@command
+def sign(
+    file: FoundingArgument,
+    out: Annotated[Path | None, typer.Option("--out", help="The file to write; NAME.signature if not given.")] = None,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Sign a founding file with this institution's keys. Nothing is sent.
+
+    \b
+    Example: p2pledger genesis sign founding.toml -d alpha
+    """
+    from p2pledger.cluster.founding import Founding
+    from p2pledger.cluster.institution import Institution
+
+    founding, institution = Founding.load(file), Institution.load(directory)
+    out = out or Path(f"{institution.card.name}.signature")
+    write_new(out, founding.signed_by(institution.card, institution.keypairs()).encode())
+    _show(founding, out, as_json)
+    say(f"next: send {out} to whoever runs 'p2pledger genesis assemble'")
+
+
+@app.command()
+@command
+def assemble(
+    file: FoundingArgument,
+    signatures: Annotated[list[Path] | None, typer.Argument(help="The signature files of all founders.")] = None,
+    out: Annotated[Path, typer.Option("--out", help="The network file to write.")] = Path("network.json"),
+    as_json: JsonOption = False,
+) -> None:
+    """Make the network file. Exit code 1, with names, while a signature is missing or founders disagree.
+
+    \b
+    Example: p2pledger genesis assemble founding.toml *.signature
+    """
+    from p2pledger.cluster.founding import Founding, Signature, agreed
+    from p2pledger.cluster.network_file import NetworkFile
+
+    founding = Founding.load(file)
+    signed = agreed(founding, [Signature.load(path) for path in signatures or ()])
+    write_new(out, NetworkFile.founded(founding, signed).encode())
+    _show(founding, out, as_json)
+    say(f"next: send {out} to all founders; each runs 'p2pledger node join'")
+
+
+def write_new(path: Path, data: bytes) -> None:
+    """InvalidInput if the file exists with other contents."""
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.storage.files import write_durably
+
+    try:
+        write_durably(path, data, fresh=True)
+    except FileExistsError:
+        if path.stat().st_size != len(data) or path.read_bytes() != data:
+            raise InvalidInput(f"{path} exists", hint="Delete it, or choose another file", code="exists") from None
+
+
+def _show(founding: Founding, file: Path, as_json: bool) -> None:
+    from dataclasses import asdict
+
+    from p2pledger.primitives.chain.parameters import Parameters
+
+    genesis, parameters = founding.genesis, asdict(founding.parameters)
+    quorum, weight = genesis.validator_set.quorum, genesis.validator_set.total_weight
+    if not genesis.registers:
+        say("warning: no founder keeps a register, so no asset can ever be issued ('node init --register')")
+    if as_json:
+        about = {"file": str(file), "genesis_hash": genesis.hash.hex(), "quorum": quorum, "total_weight": weight}
+        emit("p2pledger.genesis/1", {**about, **asdict(founding)})
+        return
+    print(
+        listing(
+            founding.members,
+            ("founder", lambda card: card.name),
+            ("roles", lambda card: ", ".join(card.roles)),
+            ("registers", lambda card: ", ".join(card.registers)),
+            (">weight", lambda card: card.weight if card.is_validator else ""),
+            ("address", lambda card: card.address),
+            ("region", lambda card: card.region),
+        )
+    )
+    changed = [f"{name}={value}" for name, value in parameters.items() if value != getattr(Parameters(), name)]
+    print(f"\nnetwork     {genesis.name}: {genesis.profile}, {genesis.engine}, rules version {genesis.rules}")
+    print(f"quorum      {quorum} of {weight}, among {counted(len(genesis.validators), 'validator')}")
+    print(f"parameters  {', '.join(changed) or 'the defaults'}")
+    print(f"genesis     {genesis.hash.hex()}")

@@ -1,0 +1,357 @@
+"""p2pledger node: set up and run the node of one institution (docs/operating/running-a-network.md)."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2pledger.cli.operating.genesis import write_new
+from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
+from p2pledger.cli.output import command, emit, listing, say
+
+if TYPE_CHECKING:
+    from p2pledger.cluster.institution import Institution
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Run the node of one institution.", no_args_is_help=True)
+
+AddressOption = Annotated[str, typer.Option("--address", metavar="HOST:PORT", help="Where others reach a validator.")]
+ListenOption = Annotated[
+    str, typer.Option("--listen", metavar="HOST:PORT", help="Where the node listens; its address if not given.")
+]
+EncryptOption = Annotated[bool, typer.Option("--encrypt", help="Protect the new keys by passphrases.")]
+MemberKeyOption = Annotated[
+    Path | None, typer.Option("--member-key", metavar="FILE", help="An existing key file to use as the member key.")
+]
+
+
+@app.command()
+@command
+def init(
+    name: Annotated[str, typer.Argument(help="The name of the institution: of its member and of its node.")],
+    address: AddressOption = "",
+    listen: ListenOption = "",
+    kind: Annotated[
+        str, typer.Option("--kind", help="validator, regulator, reader (read-only node) or client (no node).")
+    ] = "validator",
+    roles: Annotated[list[str] | None, typer.Option("--role", help="Such as bank; may be repeated.")] = None,
+    registers: Annotated[
+        list[str] | None, typer.Option("--register", metavar="CODE", help="One that a founder keeps; may be repeated.")
+    ] = None,
+    region: Annotated[str, typer.Option("--region", help="Where the node stands.")] = "",
+    metrics: Annotated[
+        str, typer.Option("--metrics", metavar="HOST:PORT", help="Serve /health and /metrics there.")
+    ] = "",
+    index: Annotated[bool, typer.Option("--index", help="Keep an index, for the past, reports and explorer.")] = False,
+    member_key: MemberKeyOption = None,
+    encrypt: EncryptOption = False,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Make an institution's keys, and its public card.
+
+    \b
+    Example: p2pledger node init Alpha --role bank --address ledger.alpha.example:7400 -d alpha
+    """
+    from p2pledger.cluster.cards import Card
+    from p2pledger.cluster.directory import CARD_FILE
+    from p2pledger.cluster.institution import Institution
+
+    card = Card(name, kind, tuple(roles or ()), address=address, region=region, registers=tuple(registers or ()))
+    made = Institution.make(
+        directory, card, listen=listen, member_key=member_key, encrypt=encrypt, metrics=metrics, index=index
+    )
+    _show("init", made, as_json, card=str(directory / CARD_FILE))
+    say("next: to found a network, send the card to whoever drafts the genesis; to join one, 'p2pledger node join'")
+
+
+@app.command()
+@command
+def join(
+    file: Annotated[Path, typer.Argument(help="The network file.")],
+    genesis_hash: Annotated[
+        str, typer.Option("--genesis-hash", metavar="HEX", help="Refuse a file with another genesis.")
+    ] = "",
+    from_snapshot: Annotated[
+        bool, typer.Option("--from-snapshot", help="Start from a certified snapshot, not from the genesis.")
+    ] = False,
+    keep: Annotated[
+        int | None, typer.Option("--keep", min=0, metavar="BLOCKS", help="Prune older blocks; 0 keeps all.")
+    ] = None,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Take a network's genesis and addresses. A newcomer also gets the proposal that admits it.
+
+    \b
+    Example: p2pledger node join network.json -d alpha
+    """
+    from p2pledger.cli.proofs.verify import known_hash
+    from p2pledger.cluster.admitting import write_admission
+    from p2pledger.cluster.institution import Institution
+    from p2pledger.cluster.network_file import NetworkFile
+    from p2pledger.primitives.errors import InvalidInput
+
+    institution, network = Institution.load(directory), NetworkFile.load(file)
+    found = network.genesis.hash
+    if genesis_hash and known_hash(genesis_hash, directory) != found:
+        raise InvalidInput(f"this file has the genesis {found.hex()}", where=str(file), code="wrong_network")
+    settings: dict[str, Any] = {"from_snapshot": True} if from_snapshot else {}
+    if keep is not None:
+        settings["keep_blocks"] = keep
+    institution.join(network, settings)
+    institution = Institution.load(directory)
+    proposal = write_admission(institution)
+    card = institution.card
+    for one in institution.contacts():
+        if network.genesis.validator_set.signer_of(one.key) is None:
+            say(f"only this file says that {one.name!r} at {one.address} is a validator; the genesis does not name it")
+    for founder in network.genesis.members:
+        if founder.name == card.name and card.member_key not in [key.hex() for key, _ in founder.policy.keys]:
+            say(f"warning: a founder with another key is called {card.name}; if that is not you, choose another name")
+    _show("join", institution, as_json, genesis_hash=found.hex(), proposal=proposal and str(proposal))
+    if not genesis_hash:
+        say("compare the genesis hash with a member's, by another way than the file came")
+    _say_next(institution, proposal)
+
+
+@app.command()
+@command
+def run(
+    verify: Annotated[bool, typer.Option("--verify", help="First check all stored blocks, as 'verify' does.")] = False,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+) -> None:
+    """Run the node until Ctrl-C or SIGTERM. It says what it waits for, and how far it is."""
+    from p2pledger.cluster.institution import Institution
+    from p2pledger.primitives.errors import BadConfiguration, NodeStopped
+    from p2pledger.server.config import load_config, load_genesis
+    from p2pledger.server.foreground import run_in_foreground
+    from p2pledger.storage.tables import CHAIN_FILE
+    from p2pledger.verification.stores import audit_store
+
+    institution = Institution.load(directory)
+    genesis, folder, card = institution.network().genesis, institution.folder, institution.card
+    if load_genesis(folder).hash != genesis.hash:
+        hint = "Write it again with: p2pledger node join NETWORK_FILE"
+        raise BadConfiguration("the node's genesis is not that of the network file", where=str(folder), hint=hint)
+    if verify and (folder / CHAIN_FILE).exists():
+        audit = audit_store(genesis, folder, node_key=bytes.fromhex(card.node_key), name=card.name)
+        if audit.findings:
+            raise NodeStopped("the store is damaged", where=str(folder), why=audit.findings[0], code="damaged_store")
+        say(f"the store is sound up to height {audit.height:,}")
+    run_in_foreground(load_config(folder), say)
+
+
+@app.command()
+@command
+def status(
+    wait: Annotated[
+        float, typer.Option("--wait", min=0, metavar="SECONDS", help="Wait so long for it to be healthy.")
+    ] = 0,
+    compare: Annotated[
+        bool, typer.Option("--compare/--no-compare", help="Whether to ask the other validators for their roots.")
+    ] = True,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Show how the node is doing. Exit code 1 unless it is voting or following, with the others' state root."""
+    from dataclasses import asdict
+    from functools import partial
+
+    import trio
+
+    from p2pledger.cluster.institution import Institution
+    from p2pledger.cluster.status import status_of
+
+    institution = Institution.load(directory)
+    if wait:
+        trio.run(_wait_healthy, institution, wait)
+    health, peers = trio.run(partial(status_of, institution, compare=compare))
+    is_ok = health.is_healthy and all(peer.root != "differs" for peer in peers)
+    if as_json:
+        about = {"name": institution.card.name, "ok": is_ok, **asdict(health)}
+        emit("p2pledger.node.status/1", {**about, "peers": [asdict(peer) for peer in peers]})
+    else:
+        print(f"{institution.card.name} is {health.state.replace('_', ' ')}: {health.sentence}")
+        print(f"height {health.height:,}, epoch {health.epoch:,}, state root {health.state_root}")
+        if peers:
+            shown = listing(
+                peers,
+                ("validator", lambda peer: peer.name),
+                ("address", lambda peer: peer.address),
+                ("region", lambda peer: peer.region),
+                (">height", lambda peer: "" if peer.height is None else f"{peer.height:,}"),
+                ("state root", lambda peer: peer.trouble or peer.root),
+            )
+            print(f"\n{shown}")
+    if not is_ok:
+        raise SystemExit(1)
+
+
+async def _wait_healthy(institution: Institution, wait_s: float) -> None:
+    import trio
+
+    from p2pledger.api.client import CannotConnect, ConnectionLost, NodeRefused
+    from p2pledger.cluster.status import status_of
+
+    last = ""
+    with trio.move_on_after(wait_s):
+        while True:
+            try:
+                health, _ = await status_of(institution, compare=False)
+                if health.is_healthy:
+                    return
+                sentence = f"{health.state}: {health.sentence}"
+            except (CannotConnect, ConnectionLost, NodeRefused) as error:
+                sentence = f"{error.what}: {error.why}"
+            if sentence != last:
+                say(last := sentence)
+            await trio.sleep(0.25)
+
+
+@app.command()
+@command
+def invite(
+    file: Annotated[Path, typer.Argument(help="The network file to write; it must not exist.")],
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Write a network file with today's validators. It admits nobody. A running cluster can write one, too."""
+    import trio
+
+    from p2pledger.cluster.status import invitation
+
+    network = trio.run(invitation, directory)
+    write_new(file, network.encode())
+    names, genesis_hash = sorted(one.name for one in network.nodes), network.genesis.hash.hex()
+    if as_json:
+        values = {"file": str(file), "genesis_hash": genesis_hash, "height": network.height, "nodes": names}
+        emit("p2pledger.node.invite/1", values)
+    else:
+        print(f"genesis hash  {genesis_hash}\nheight        {network.height:,}\nvalidators    {', '.join(names)}")
+
+
+@app.command()
+@command
+def backup(
+    file: Annotated[Path, typer.Argument(help="The file to write; it must not exist.")],
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Write a backup, also of a running node. It holds no key and no vote log.
+
+    \b
+    Example: p2pledger node backup alpha.backup -d alpha
+    """
+    from p2pledger.cluster.backups import back_up
+    from p2pledger.cluster.institution import Institution
+
+    institution = Institution.load(directory)
+    height = back_up(institution, file)
+    if as_json:
+        emit("p2pledger.node.backup/1", {"file": str(file), "height": height, "bytes": file.stat().st_size})
+    else:
+        print(f"{file}: height {height:,}, {file.stat().st_size:,} bytes")
+    if institution.card.is_member:
+        say(f"the member key, {institution.member_key_file}, is not in it (docs/integrating/keys.md)")
+
+
+@app.command()
+@command
+def restore(
+    file: Annotated[Path, typer.Argument(help="A backup.")],
+    address: AddressOption = "",
+    listen: ListenOption = "",
+    member_key: MemberKeyOption = None,
+    encrypt: EncryptOption = False,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Restore a backup into a new directory. The node gets a new key, which has to be voted in.
+
+    \b
+    Example: p2pledger node restore alpha.backup --member-key Alpha.json -d alpha
+    """
+    from p2pledger.cluster import backups
+
+    institution, height = backups.restore(
+        file, directory, address=address, listen=listen, member_key=member_key, encrypt=encrypt
+    )
+    if institution.card.is_member and member_key is None:
+        say(
+            f"the member key is not here: put it at {institution.member_key_file}, or replace it "
+            f"(docs/integrating/keys.md)"
+        )
+    _tell_new_key("restore", institution, as_json, height=height)
+
+
+@app.command()
+@command
+def rekey(
+    yes: Annotated[bool, typer.Option("--yes", help="Confirm it: there is no way back.")] = False,
+    encrypt: EncryptOption = False,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Give a stopped node a new key, which has to be voted in. Its blocks stay."""
+    from p2pledger.cluster import backups
+    from p2pledger.cluster.institution import Institution
+    from p2pledger.primitives.errors import InvalidInput
+
+    institution = Institution.load(directory)
+    if not yes:
+        raise InvalidInput(
+            f"a new node key for {institution.card.name} cannot be taken back",
+            why="the other validators must be a quorum to vote it in, or the network stops for good (as with fewer "
+            "than four of equal weight); under poa the seat is lost",
+            hint="If you are sure, add --yes",
+            code="usage",
+        )
+    _tell_new_key("rekey", backups.rekey(institution, encrypt=encrypt), as_json)
+
+
+@app.command()
+@command
+def moved(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
+    """Declare that a validator was moved here. Never do this for a backup.
+
+    The files must have been copied after the node last stopped, and the original must never run again.
+    """
+    from p2pledger.cluster.institution import Institution
+    from p2pledger.server.original import mark_original
+
+    institution = Institution.load(directory)
+    with institution.stopped():
+        mark_original(institution.folder)
+    say(f"{institution.card.name} votes from this directory; delete the one that it came from")
+
+
+def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: object) -> None:
+    from p2pledger.cluster.admitting import write_admission
+
+    proposal, engine = write_admission(institution, is_new_key=True), institution.network().genesis.engine
+    _show(what, institution, as_json, **more, proposal=proposal and str(proposal))
+    if institution.card.is_validator and engine == "poa":
+        say("warning: the validators of a poa network never change, so the new key can only follow")
+    elif institution.card.is_validator and engine in ("pos", "dpos"):
+        say("next: move your stake to the new key with 'p2pledger stake'")
+    _say_next(institution, proposal)
+
+
+def _show(what: str, institution: Institution, as_json: bool, **more: object) -> None:
+    card = institution.card
+    values = {"name": card.name, "kind": card.kind, "member_key": card.member_key, "node_key": card.node_key, **more}
+    if as_json:
+        emit(f"p2pledger.node.{what}/1", values)
+    else:
+        print("\n".join(f"{name.replace('_', ' '):<14}{value}" for name, value in values.items() if value))
+
+
+def _say_next(institution: Institution, proposal: Path | None) -> None:
+    if proposal is not None:
+        say(f"next: send {proposal} to a member, who runs 'p2pledger proposal make'")
+    if institution.card.has_node:
+        say(f"next: p2pledger node run --directory {institution.directory}")

@@ -1,0 +1,93 @@
+"""p2pledger storage: show the data that a node retains, and prune it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
+from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Show what nodes keep on disk, and prune old blocks.", no_args_is_help=True)
+
+_MIB = 1_048_576
+
+
+@app.command()
+@command
+def show(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
+    """Show which heights the nodes of a directory keep, and the disk space that they take. They may be running."""
+    from p2pledger.server.disk_usage import usage_of
+
+    found = [usage_of(folder) for folder in _folders(directory).values()]
+    if as_json:
+        from dataclasses import asdict
+
+        emit("p2pledger.storage.show/1", {"nodes": [asdict(each) for each in found]})
+        return
+    rows = [
+        (
+            each.name,
+            each.kind,
+            f"{each.first_height} to {each.final_height}" if each.final_height else "none",
+            ", ".join(map(str, each.snapshots)) or "none",
+            f"{sum(each.bytes.values()) / _MIB:,.1f}",
+        )
+        for each in found
+    ]
+    print(table(("node", "kind", "blocks", "snapshots", "MiB"), rows, right=("MiB",)))
+
+
+@app.command()
+@command
+def prune(
+    node: Annotated[str, typer.Argument(help="The node's name.")],
+    keep: Annotated[int, typer.Option("--keep", min=1, metavar="BLOCKS", help="How many of the newest blocks stay.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Delete the old blocks of a stopped node, once. Only an archive can give them back.
+
+    \b
+    Example: p2pledger storage prune VENUE-A --keep 100000
+    """
+    from p2pledger.primitives.names import suggestion
+    from p2pledger.server.disk_usage import usage_of
+    from p2pledger.server.pruning import prune_directory
+
+    folders = _folders(directory)
+    if node not in folders:
+        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(folders)), code="unknown_node")
+    before = usage_of(folders[node])
+    try:
+        blocks = prune_directory(folders[node], keep) if before.final_height else 0
+    except P2PLedgerError as error:
+        if error.code == "directory_in_use":
+            error.hint = "Stop the node first. With keep_blocks in its config.json it prunes while it runs"
+        raise
+    after = usage_of(folders[node])
+    freed = max(0, sum(before.bytes.values()) - sum(after.bytes.values()))
+    if as_json:
+        values = {"node": node, "blocks": blocks, "freed_bytes": freed, "first_height": after.first_height}
+        emit("p2pledger.storage.prune/1", values)
+    else:
+        pruned = f"{counted(blocks, 'block')} pruned, {freed / _MIB:,.1f} MiB freed"
+        print(f"{node}: {pruned}; it answers from height {after.first_height} on")
+    if after.final_height - after.first_height >= keep:
+        say("More blocks stay than --keep asks for: a node prunes only below a snapshot (docs/operating/storage.md).")
+
+
+def _folders(directory: Path) -> dict[str, Path]:
+    """By name: the nodes of a cluster or an institution, or the one node whose directory this is."""
+    from p2pledger.server.config import CONFIG_FILE, load_config
+
+    found = [*directory.glob(CONFIG_FILE), *sorted(directory.glob(f"nodes/*/{CONFIG_FILE}"))]
+    if not found:
+        hint = "Name the directory of a cluster or a node with --directory"
+        raise InvalidInput("there is no node here", where=str(directory), hint=hint, code="no_cluster")
+    return {load_config(path.parent).name: path.parent for path in found}

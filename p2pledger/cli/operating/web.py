@@ -1,0 +1,119 @@
+"""p2pledger web: serve the explorer and the HTTP API for a node, and issue access tokens."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, emit, say
+
+__all__ = ["app"]
+
+_LEAVE_WITHIN_S = 5.0
+
+app = typer.Typer(invoke_without_command=True)
+
+
+@app.callback()
+@command
+def web(
+    context: typer.Context,
+    host: Annotated[str, typer.Option("--host", help="The address to listen on.")] = "127.0.0.1",
+    port: Annotated[int, typer.Option("--port", min=0, max=65_535, help="0 takes a free one.")] = 8_080,
+    names: Annotated[
+        list[str] | None, typer.Option("--name", help="A name by which browsers reach it; may be repeated.")
+    ] = None,
+    prefix: Annotated[str, typer.Option("--prefix", help="Below which path a proxy shows it, such as /ledger.")] = "",
+    proxies: Annotated[
+        list[str] | None,
+        typer.Option("--proxy", metavar="ADDRESS", help="A proxy whose X-Forwarded-Prefix counts; may be repeated."),
+    ] = None,
+    members_only: Annotated[
+        bool | None,
+        typer.Option(
+            "--members-only/--anybody",
+            help="Whether a reader needs a member's token. He does with --host, --name, --prefix or --proxy.",
+        ),
+    ] = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+) -> None:
+    """Serve the explorer and the HTTP interface.
+
+    It runs beside a node that keeps an index, until Ctrl-C (docs/integrating/http-api.md).
+
+    \b
+    Example: p2pledger web --port 8080
+    """
+    if context.invoked_subcommand:
+        return
+    from p2pledger.web.beside import folder_of, listening_on, require_installed
+
+    require_installed()
+    import os
+    import signal
+    import threading
+
+    import trio
+
+    from p2pledger.web.guard import Reach
+    from p2pledger.web.serving import give_way, serve
+
+    if members_only is None:
+        members_only = bool(names or prefix or proxies) or host not in ("127.0.0.1", "::1", "localhost")
+    reach = Reach.of(names or (), prefix, proxies or (), members_only=members_only)
+    folder = folder_of(directory, node)
+
+    async def ended() -> None:
+        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+            async for _ in signals:
+                # A reader who takes nothing any more would keep it for ever.
+                threading.Thread(target=_leave, daemon=True).start()
+                return
+
+    def _leave() -> None:
+        threading.Event().wait(_LEAVE_WITHIN_S)
+        os._exit(0)
+
+    def listening(address: str) -> None:
+        say(f"Listening on {address}/{', for members with a token' if members_only else ''}. Ctrl-C ends it.")
+
+    give_way()
+    trio.run(serve, folder, listening_on(host, port), listening, ended, reach)
+
+
+@app.command()
+@command
+def token(
+    who: Annotated[str, typer.Option("--as", metavar="NAME", help="The member as which one reads; his key is here.")],
+    minutes: Annotated[int, typer.Option("--minutes", min=1, max=1_440, help="For how long it is good.")] = 60,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Write a token for the HTTP interface of a node. It reads as this member, and signs nothing.
+
+    \b
+    Example: p2pledger web token --as broker-1
+    """
+    import time
+
+    from p2pledger.cluster.consortium import Consortium
+    from p2pledger.primitives.names import account_named
+    from p2pledger.web.beside import folder_of
+    from p2pledger.web.tokens import Token
+
+    consortium = Consortium.load(directory)
+    keypair = consortium.keypair(who)
+    name = who if len(who.encode()) <= 64 else account_named(who).hex()
+    until_ms = time.time_ns() // 1_000_000 + 60_000 * minutes
+    asked = node or folder_of(directory).name
+    made = Token(consortium.genesis.network_id, keypair.public_key, name, asked, until_ms)
+    text = made.signed(keypair)
+    if as_json:
+        emit("p2pledger.web.token/1", {"token": text, "as": who, "node": asked, "until_ms": until_ms})
+    else:
+        print(text)
+        say(f"It reads as {who} at {asked} for {minutes} minutes: curl -H 'Authorization: Bearer TOKEN' ...")

@@ -1,0 +1,119 @@
+"""p2pledger orders: show regulatory orders, and the effect of each regulatory power."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, emit, listing
+from p2pledger.cli.shared.views import AtOption, LookOption, plain_of, read_view, state_of, time_text, who_text
+
+if TYPE_CHECKING:
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.views import OrderLine, OrderRecord, OrderRecords
+
+__all__ = ["order_table", "orders_app"]
+
+orders_app = typer.Typer(help="Orders of authority.", no_args_is_help=True)
+
+
+@orders_app.command("table")
+@command
+def orders_table(as_json: JsonOption = False) -> None:
+    """Print what each power of an order does to units in each bucket.
+
+    \b
+    Example: p2pledger orders table
+    """
+    from p2pledger.ledger.market.conditions.powers import TABLE, render
+
+    if as_json:
+        cells = [
+            {"bucket": bucket.name.lower(), "power": power.name.lower(), "outcome": outcome.words}
+            for (bucket, power), outcome in TABLE.items()
+        ]
+        emit("p2pledger.orders.table/1", {"cells": cells})
+    else:
+        print(render())
+
+
+@orders_app.command("list")
+@command
+def orders_list(
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List the orders of authority: over whom, by whom, whether they stand, and which release lifted which.
+
+    \b
+    Example: p2pledger orders list
+    """
+    from p2pledger.primitives.responses.views import OrderRecords
+
+    async def ask(client: Questions, names: Names) -> Viewed[OrderRecords]:
+        answer = await client.order_records()
+        lines, after = list(answer.statement.lines), answer.statement.next
+        while after:
+            page = (await client.order_records(after=after)).statement
+            lines, after = [*lines, *page.lines], page.next
+        return replace(answer, statement=OrderRecords(tuple(lines), b""))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    records = answer.statement.lines
+    if as_json:
+        beside = ("entered_ms", "ended_ms", "lifts", "lifted_by")
+        told = [{**plain_of(each.line), **{name: plain_of(getattr(each, name)) for name in beside}} for each in records]
+        emit("p2pledger.orders.list/1", {**state_of(answer), "lines": told})
+        return
+    print(order_table(names, records))
+
+
+def order_table(names: Names, records: Sequence[OrderRecord]) -> str:
+    """Orders by age: over whom and what each is, and what has become of it."""
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    orders = {each.line.id: each.line for each in records}
+
+    def over(each: OrderRecord) -> str:
+        lifted = orders.get(each.lifts)
+        if lifted is not None:
+            return f"{lifted.rule}, {lifted.power.replace('_', ' ')} of {subject(lifted)}"
+        return subject(each.line)
+
+    def subject(line: OrderLine) -> str:
+        return who_text(names, line.party or line.account) or "everybody"
+
+    def amount(line: OrderLine) -> str:
+        if line.power == "release":
+            return ""
+        return amount_text(line.quantity, names.decimals.get(line.asset, 0)) if line.quantity else "everything"
+
+    def asset(line: OrderLine) -> str:
+        return "" if line.power == "release" else asset_text(line.asset) if line.asset else "every asset"
+
+    def status(each: OrderRecord) -> str:
+        lifting = orders.get(each.lifted_by)
+        return each.line.status if lifting is None else f"{each.line.status} by {lifting.rule}"
+
+    return listing(
+        sorted(records, key=lambda each: each.entered_ms),
+        ("order", lambda each: each.line.rule),
+        ("made", lambda each: time_text(each.entered_ms)),
+        ("power", lambda each: each.line.power.replace("_", " ")),
+        ("over", over),
+        ("asset", lambda each: asset(each.line)),
+        ("how much", lambda each: amount(each.line)),
+        ("by", lambda each: f"{who_text(names, each.line.authority)}, {who_text(names, each.line.approver)}"),
+        ("until", lambda each: time_text(each.line.expires_ms)),
+        ("status", status),
+        ("id", lambda each: each.line.id.hex()),
+    )

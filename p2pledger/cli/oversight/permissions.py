@@ -1,0 +1,67 @@
+"""p2pledger permissions: show permissions, and the rule that grants or denies each."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, emit_statement, read_view
+
+if TYPE_CHECKING:
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+
+__all__ = ["permissions_app"]
+
+permissions_app = typer.Typer(help="Who may do what.", no_args_is_help=True)
+
+
+@permissions_app.callback()
+def permissions() -> None:
+    """Who may do what."""
+
+
+@permissions_app.command("explain")
+@command
+def permissions_explain(
+    who: Annotated[str, typer.Option("--who", help="A party's name, or an account.")],
+    what: Annotated[str, typer.Option("--what", help="An operation, such as describe.")],
+    asset: Annotated[str, typer.Option("--asset", help="On which asset, such as CND100000017@CCDC.")] = "",
+    amount: Annotated[str, typer.Option("--amount", help="Of how much of it.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    at: AtOption = "",
+) -> None:
+    """Say whether somebody may do something, and by which rule. Exit code 1 if not.
+
+    \b
+    Example: p2pledger permissions explain --who CSDC --what describe --asset CND100000017@CCDC
+    """
+    from p2pledger.primitives.names import asset_id
+    from p2pledger.primitives.notation.operations import operation_kind
+    from p2pledger.primitives.text.amounts import units_of
+
+    kind = operation_kind(what)
+    named = asset_id(asset) if asset else b""
+
+    async def ask(client: Questions, names: Names) -> Viewed[Any]:
+        units = units_of(amount, names.decimals.get(named, 0), asset) if amount else 0
+        return await client.explain(account_named_by(names, who), kind.code, named, units)
+
+    answer, _ = read_view(directory, node, ask, at=at)
+    found = answer.statement
+    if as_json:
+        emit_statement("permissions.explain", answer)
+    else:
+        print(f"{'allowed' if found.is_allowed else 'refused'} by: {found.rule}")
+        print(f"  {found.why}")
+        print(f"  {found.name or who} has the roles: {', '.join(found.roles) or 'none'}")
+        for line in found.weighed:
+            print(f"  permission {line.name} ({line.effect}): {line.why_not or 'applies'}")
+    if not found.is_allowed:
+        raise SystemExit(1)

@@ -1,0 +1,203 @@
+"""p2pledger report: trades, venues, fails, exposure, and regulatory transaction reports."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, say
+from p2pledger.cli.shared.report_options import (
+    CsvOption,
+    FromOption,
+    Source,
+    ToOption,
+    one_format,
+    opened,
+    plain,
+    print_lines,
+)
+from p2pledger.cli.shared.views import AtOption, LookOption
+from p2pledger.primitives.errors import InvalidInput
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Report trades, venues, fails and exposure.", no_args_is_help=True)
+
+AssetOption = Annotated[str, typer.Option("--asset", help="Only this ISIN, or ISIN@REGISTER.")]
+PartyOption = Annotated[str, typer.Option("--party", metavar="NAME", help="Only where this party is one side.")]
+
+
+def _party(source: Source, text: str) -> bytes:
+    from p2pledger.reports.names import find_party
+
+    return find_party(source.read.books, text) if text else b""
+
+
+def _assets(source: Source, text: str) -> bytes:
+    from p2pledger.reports.names import find_assets
+
+    return find_assets(source.read.books, text) if text else b""
+
+
+@app.command()
+@command
+def feed(
+    asset: AssetOption = "",
+    venue: Annotated[str, typer.Option("--venue", metavar="NAME", help="Only the trades of this venue.")] = "",
+    party: PartyOption = "",
+    first: FromOption = "",
+    last: ToOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
+    as_json: JsonOption = False,
+    as_csv: CsvOption = False,
+) -> None:
+    """List the settled trades of all venues.
+
+    \b
+    Example: p2pledger report feed --asset CND100000017 --from 2026-03-02 --csv
+    """
+    from p2pledger.reports.trades import Trade, trades
+
+    form = one_format(as_json, as_csv)
+    with opened(directory, node, reader, first, last) as source:
+        assets, of_venue, side = _assets(source, asset), _party(source, venue), _party(source, party)
+        lines = trades(source.past, source.read, source.after, asset=assets, venue=of_venue, party=side)
+        about = {"after_height": source.after, **source.about}
+        print_lines(form, "report.feed", about, Trade, lines, ("height", "trade_day", "way", "id", "part"))
+
+
+@app.command()
+@command
+def venues(
+    first: FromOption = "",
+    last: ToOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
+    as_json: JsonOption = False,
+    as_csv: CsvOption = False,
+) -> None:
+    """Show how long each venue waits for outcomes.
+
+    Median and 99th percentile in seconds, until the node knows that an instruction has settled or first failed: from
+    its entry, and from the time at which it was due.
+
+    \b
+    Example: p2pledger report venues --from 2026-03-02
+    """
+    from p2pledger.reports.venues import VenueTimes, venue_times
+
+    form = one_format(as_json, as_csv)
+    with opened(directory, node, reader, first, last) as source:
+        lines = venue_times(source.past, source.read, source.after)
+        print_lines(form, "report.venues", {"after_height": source.after, **source.about}, VenueTimes, lines)
+
+
+@app.command("fails")
+@command
+def settlement_fails(
+    each: Annotated[bool, typer.Option("--each", help="List the instructions instead of sums.")] = False,
+    first: FromOption = "",
+    last: ToOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
+    as_json: JsonOption = False,
+    as_csv: CsvOption = False,
+) -> None:
+    """Add up settlement fails by party, reason and age.
+
+    Without --from it covers what is still failing. With it, also the fails that settled late or were cancelled since.
+
+    \b
+    Examples: p2pledger report fails --at 2026-03-02
+              p2pledger report fails --from 2026-03-01 --to 2026-03-31 --each
+    """
+    from p2pledger.reports.fails import Fail, FailGroup, fails, grouped
+
+    form = one_format(as_json, as_csv)
+    with opened(directory, node, reader, first, last) as source:
+        after = source.after if first else None
+        found, about = fails(source.past, source.read, after), {"after_height": after, **source.about}
+        if each:
+            print_lines(form, "report.fails.each", about, Fail, found, ("securities",))
+        else:
+            print_lines(form, "report.fails", about, FailGroup, grouped(found))
+
+
+@app.command()
+@command
+def exposure(
+    asset: AssetOption = "",
+    party: PartyOption = "",
+    at: AtOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
+    as_json: JsonOption = False,
+    as_csv: CsvOption = False,
+) -> None:
+    """Show what parties owe each other.
+
+    \b
+    Example: p2pledger report exposure --party broker-1 --at 2026-03-02
+    """
+    from p2pledger.reports.exposure import Exposure, exposures
+
+    form = one_format(as_json, as_csv)
+    with opened(directory, node, reader, "", at) as source:
+        lines = exposures(source.read, party=_party(source, party), asset=_assets(source, asset))
+        print_lines(form, "report.exposure", source.about, Exposure, lines)
+
+
+@app.command()
+@command
+def transactions(
+    party: Annotated[str, typer.Option("--party", metavar="NAME", help="The firm whose trades are reported.")] = "",
+    asset: AssetOption = "",
+    mic: Annotated[
+        list[str] | None, typer.Option("--mic", metavar="VENUE=MIC", help="A venue's ISO 10383 code; may be repeated.")
+    ] = None,
+    only_fields: Annotated[bool, typer.Option("--fields", help="List all 65 fields and what is known.")] = False,
+    first: FromOption = "",
+    last: ToOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
+    as_json: JsonOption = False,
+    as_csv: CsvOption = False,
+) -> None:
+    """Fill the fields of a MiFIR transaction report.
+
+    The fields are those of RTS 22. The ledger knows only some, so the firm has to complete the report before filing.
+
+    \b
+    Examples: p2pledger report transactions --party broker-1 --mic VENUE-A=XSHG --csv
+              p2pledger report transactions --fields
+    """
+    from p2pledger.primitives.market.instruments import mic_is_valid
+    from p2pledger.reports.names import party_text
+    from p2pledger.reports.trades import trades
+    from p2pledger.reports.transaction_report import FIELDS, ReportedTrade, ReportField, transaction_report
+
+    form = one_format(as_json, as_csv)
+    if only_fields:
+        print_lines(form, "report.transactions.fields", {}, ReportField, FIELDS)
+        return
+    with opened(directory, node, reader, first, last) as source:
+        mics = {}
+        for given in mic or ():
+            venue, _, code = given.rpartition("=")
+            if not venue or not mic_is_valid(code):
+                raise InvalidInput(f"{given!r} is no venue with a MIC", hint="Write it as VENUE-A=XSHG", code="usage")
+            mics[party_text(source.read.books, _party(source, venue))] = code
+        firm, unknown = _party(source, party), tuple(field for field in FIELDS if field.known == "no")
+        settled = trades(source.past, source.read, source.after, asset=_assets(source, asset), party=firm)
+        about = {"after_height": source.after, **source.about, "unknown_fields": plain(unknown)}
+        lines = transaction_report(source.read, settled, party=firm, mics=mics)
+        print_lines(form, "report.transactions", about, ReportedTrade, lines)
+        say(f"the ledger cannot know fields {', '.join(str(field.number) for field in unknown)}; --fields says why")

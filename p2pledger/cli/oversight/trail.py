@@ -1,0 +1,224 @@
+"""p2pledger audit trail and audit verify: the history of an instrument, party or instruction, with proofs."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from decimal import Decimal
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, emit, say
+from p2pledger.cli.shared.report_options import (
+    CsvOption,
+    FromOption,
+    Source,
+    ToOption,
+    one_format,
+    opened,
+    print_csv,
+    print_lines,
+)
+from p2pledger.cli.shared.views import LookOption
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.text.dates import time_text
+from p2pledger.primitives.text.display import visible
+
+if TYPE_CHECKING:
+    from p2pledger.reports.trail.proof import ProvedTrail
+    from p2pledger.reports.trail.steps import Authority, Step
+
+__all__ = ["trail", "verify"]
+
+_COLUMNS: Final = ("height", "time", "line", "what", "of", "field", "before", "after", "authority", "refusal")
+_DUE: Final = "the ledger did what was due, by its own rules"
+_PROVED: Final = "each block is final, each value stood in the ledger, and each transaction was signed and ended so"
+_NOT_PROVED: Final = "that no record or transaction is left out altogether, and what caused which change inside a block"
+
+
+@command
+def trail(
+    what: Annotated[str, typer.Argument(help="An ISIN, ISIN@REGISTER, a party, or an instruction's reference or id.")],
+    kind: Annotated[str, typer.Option("--kind", help="instrument, party or instruction, if WHAT is ambiguous.")] = "",
+    proof: Annotated[Path | None, typer.Option("--proof", help="Also write a file that proves the trail.")] = None,
+    first: FromOption = "",
+    last: ToOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
+    as_json: JsonOption = False,
+    as_csv: CsvOption = False,
+) -> None:
+    """Show who did what, by which authority, with the values before and after.
+
+    It executes the chain again from the files of a node with an index, which may be running.
+
+    \b
+    Examples: p2pledger audit trail CND100000017 --proof bond.trail
+              p2pledger audit trail broker-1 --from 2026-03-02 --csv
+    """
+    from p2pledger.reports.trail import replay
+    from p2pledger.reports.trail.proof import proved_steps
+    from p2pledger.reports.trail.subject import find_subject
+
+    form = one_format(as_json, as_csv)
+    with opened(directory, node, reader, first, last) as source:
+        if proof is None:
+            subject = find_subject(source.read, what, kind)
+            about = {"kind": subject.kind, "subject": subject.name, "after_height": source.after, **source.about}
+            _print(form, "audit.trail", about, replay.trail(source.past, source.read, subject, source.after))
+            return
+        found = _write(source, what, kind, proof)
+        times = {"time": time_text(source.past.index.time_at(found.height) or 0)}
+        with proof.open("rb") as file:
+            _print(form, "audit.trail", {**source.about, **times, **_about(proof, found)}, proved_steps(file))
+        _say(proof, found, "give it to whoever checks the file")
+
+
+def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
+    """The file appears whole, and checked as its receiver will check it, or not at all."""
+    from p2pledger.reports.period import reading_at
+    from p2pledger.reports.trail.proof import check_trail, provable_height, records_of, write_records
+    from p2pledger.reports.trail.subject import find_subject
+    from p2pledger.storage.files import sync_directory
+
+    if not path.parent.is_dir() or (path.exists() and not path.is_file()):
+        raise InvalidInput(f"{path} cannot be written", hint="Name a file in a folder that exists", code="no_file")
+    past = source.past
+    height = min(source.read.place.height, provable_height(past))
+    if any(past.index.receipts(above)[0] for above in range(height + 1, source.read.place.height + 1)):
+        say(f"the transactions above height {height} are left out: no later block certifies them yet")
+    read = reading_at(past, height, source.read.scope)
+    subject, partial = find_subject(read, what, kind), path.with_name(f"{path.name}.partial")
+    try:
+        with partial.open("w+b") as file:
+            write_records(file, records_of(past, read, subject, min(source.after, height)))
+            file.flush()
+            os.fsync(file.fileno())
+            found = check_trail(file, past.genesis.hash)
+        partial.replace(path)
+    finally:
+        partial.unlink(missing_ok=True)
+    sync_directory(path.parent)
+    return found
+
+
+@command
+def verify(
+    path: Annotated[Path, typer.Argument(metavar="FILE", help="What 'audit trail --proof' wrote.")],
+    genesis: Annotated[
+        str, typer.Option("--genesis", metavar="HASH", help="The hash of the genesis; the cluster's if not given.")
+    ] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+    as_csv: CsvOption = False,
+) -> None:
+    """Check the proof of a trail offline, and print the trail. Exit code 1 if the file proves nothing.
+
+    \b
+    Example: p2pledger audit verify bond.trail --genesis HASH
+    """
+    from p2pledger.cli.proofs.verify import known_hash
+    from p2pledger.reports.trail.proof import check_trail, proved_steps
+
+    form, known = one_format(as_json, as_csv), known_hash(genesis, directory)
+    if not path.is_file():
+        raise InvalidInput(f"{path} is no file", hint="'p2pledger audit trail --proof' writes one", code="no_file")
+    with path.open("rb") as file:
+        try:
+            found = check_trail(file, known)
+        except PeerFault as fault:
+            if as_json:
+                values = {"file": str(path), "ok": False, "reason": fault.code, "sentence": str(fault)}
+                emit("p2pledger.audit.verify/1", values)
+            say(visible(f"{path} proves nothing ({fault.code}): {fault}"))
+            raise SystemExit(1) from None
+        about = {"ok": True, "genesis_known": known is not None, **_about(path, found)}
+        _print(form, "audit.verify", about, proved_steps(file))
+    _say(path, found, "as known here" if known else "NOT CHECKED: anybody can make a network; give --genesis")
+
+
+def _about(path: Path, found: ProvedTrail) -> dict[str, Any]:
+    return {
+        "kind": found.subject.kind,
+        "subject": found.subject.name,
+        "after_height": found.after,
+        "height": found.height,
+        "file": str(path),
+        "sha256": found.digest.hex(),
+        "genesis_hash": found.finality.genesis_hash.hex(),
+        "signers": found.finality.signers,
+        "proved": _PROVED,
+        "not_proved": _NOT_PROVED,
+    }
+
+
+def _say(path: Path, found: ProvedTrail, of_genesis: str) -> None:
+    subject, heights = found.subject, f"after height {found.after} up to height {found.height}"
+    say(visible(f"{path}: {counted(found.steps, 'step')} of {subject.kind} {subject.name}, {heights}"))
+    say(f"  proved:     {_PROVED}\n  not proved: {_NOT_PROVED}")
+    say(visible(f"  signed by:  {', '.join(found.finality.signers)}"))
+    say(f"  genesis:    {found.finality.genesis_hash.hex()} ({of_genesis})\n  SHA-256:    {found.digest.hex()}")
+
+
+def _print(form: str, schema: str, about: Mapping[str, Any], steps: Iterable[Step]) -> None:
+    from p2pledger.reports.trail.steps import Step
+
+    if form == "json":
+        print_lines(form, schema, about, Step, steps)
+    elif form == "csv":
+        print_csv(
+            _COLUMNS, ((Decimal(each.height), time_text(each.time_ms), *row) for each in steps for row in _rows(each))
+        )
+    else:
+        print(visible(f"{about['kind']} {about['subject']}"))
+        for step in steps:
+            print("", *map(visible, _lines(step)), sep="\n")
+
+
+def _authority_text(authority: Authority) -> str:
+    roles = f" ({', '.join(authority.roles)})" if authority.roles else ""
+    keys = ", ".join(key.hex()[:8] for key in authority.keys) or "none"
+    weight = f"weight {authority.weight} of {authority.threshold} needed"
+    if authority.draft:
+        return f"{authority.who}{roles}: by its signature on draft {authority.draft.hex()}"
+    short = ", NOT ENOUGH" if authority.weight < authority.threshold else ""
+    return f"{authority.who}{roles}: keys {keys}, {weight} by policy version {authority.policy_version}{short}"
+
+
+def _lines(step: Step) -> Iterator[str]:
+    yield f"height {step.height}  {time_text(step.time_ms)}"
+    if step.has_due_work:
+        yield f"  {_DUE}"
+    for action in step.actions:
+        yield f"  transaction {action.transaction.hex()}"
+        yield from (f"    {operation}" for operation in action.operations)
+        yield from (f"    signed for {_authority_text(each)}" for each in action.authorities)
+        if action.refusal:
+            yield f"    REFUSED: {action.refusal}"
+    for change in step.changes:
+        yield f"  {change.record} {change.of}"
+        if not any(each.before for each in change.fields):
+            yield "    new: " + ", ".join(f"{each.field} {each.after}" for each in change.fields)
+            continue
+        yield from (f"    {each.field}: {each.before or 'none'} -> {each.after or 'none'}" for each in change.fields)
+
+
+def _value(text: str) -> str | Decimal:
+    return Decimal(text) if re.fullmatch(r"(0|[1-9][0-9]{0,19})(\.[0-9]+)?", text) else text
+
+
+def _rows(step: Step) -> Iterator[tuple[str | Decimal, ...]]:
+    if step.has_due_work:
+        yield "due", "", "", "", "", "", _DUE, ""
+    for action in step.actions:
+        signed = "; ".join(map(_authority_text, action.authorities))
+        for operation in action.operations:
+            yield "operation", operation, action.transaction.hex(), "", "", "", signed, action.refusal
+    for change in step.changes:
+        for each in change.fields:
+            yield "change", change.record, change.of, each.field, _value(each.before), _value(each.after), "", ""

@@ -1,0 +1,67 @@
+"""p2pledger venue: show the outcomes of the instructions that venues submitted."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, say
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, read_view, reference_of
+from p2pledger.cli.trading.instructions import instruction_table
+
+if TYPE_CHECKING:
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.views import ReasonLine, VenueReport
+
+__all__ = ["venue_app"]
+
+venue_app = typer.Typer(help="What venues have sent.", no_args_is_help=True)
+
+
+@venue_app.callback()
+def venue_callback() -> None:
+    """What venues have sent."""
+
+
+@venue_app.command("report")
+@command
+def venue_report(
+    venue: Annotated[str, typer.Argument(help="The venue's name.")],
+    after: Annotated[str, typer.Option("--after", metavar="ID", help="Go on behind this one.")] = "",
+    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="At most so many lines.")] = 100,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Tell a venue what became of its instructions: final, or failed with the code.
+
+    \b
+    Example: p2pledger venue report VENUE-A
+    """
+    from p2pledger.primitives.names import asset_text
+
+    behind = reference_of("after", after) if after else b""
+    lines: list[ReasonLine] = []
+
+    async def ask(client: Questions, names: Names) -> Viewed[VenueReport]:
+        account = account_named_by(names, venue)
+        if not as_json:
+            lines.extend((await client.instruction_list(by=account, after=behind, limit=limit)).statement.lines)
+        return await client.venue_report(account, after=behind, limit=limit)
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("venue.report", answer)
+        return
+    found = answer.statement
+    print(instruction_table(names, lines))
+    counts = (("settled", found.settled), ("failing", found.failing), ("pending", found.pending))
+    say(", ".join(f"{count:,} {what}" for what, count in (*counts, ("cancelled", found.cancelled))))
+    switched = ", ".join(f"{asset_text(line.asset)} {'on' if line.is_on else 'off'}" for line in found.assets)
+    say(f"switched: {switched or 'for no asset'}")

@@ -1,0 +1,137 @@
+"""p2pledger certificate: write a finality proof for a block, which anyone can verify offline (simplex)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+import typer
+
+from p2pledger._moved import moved_names
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
+from p2pledger.cli.output import command, counted, emit
+
+if TYPE_CHECKING:
+    from p2pledger.ledger.finality import Finality
+
+__all__ = ["certificate", "check_file", "checked", "export_finality", "read_proof"]  # noqa: F822 (moved)
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+Found = TypeVar("Found")
+
+
+@command
+def certificate(
+    height: Annotated[int, typer.Option("--height", min=1, help="The block to prove final.")],
+    out: Annotated[Path, typer.Option("--out", help="The file to write.")],
+    node: Annotated[str, typer.Argument(help="Whose store to read; the first validator's if not given.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Write a file that proves a block final to whoever knows the genesis. The node must not be running.
+
+    \b
+    Examples: p2pledger certificate --height 7 --out block-7.final
+              p2pledger verify --certificate block-7.final
+    """
+    from p2pledger.cluster.consortium import load_genesis, node_directory, suggestion
+    from p2pledger.cluster.institution import stop_hint, stored_nodes
+    from p2pledger.ledger.finality import check_finality
+    from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+    from p2pledger.storage.store import Store
+    from p2pledger.verification.finality import export_finality
+
+    genesis = load_genesis(directory)
+    seats = stored_nodes(directory)
+    if node and node not in seats:
+        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(seats)), code="unknown_node")
+    name = node or sorted(seats)[0]
+    try:
+        with Store.open(
+            node_directory(directory, name),
+            network_id=genesis.network_id,
+            node_key=seats[name].key,
+            name="p2pledger certificate",
+            fresh=False,
+        ) as store:
+            proof = export_finality(genesis, store, height)
+    except P2PLedgerError as error:
+        if error.code == "directory_in_use":
+            error.hint = stop_hint(directory)
+        raise
+    data = proof.encode()
+    found = check_finality(data, genesis.hash)
+    out.write_bytes(data)
+    if as_json:
+        emit("p2pledger.certificate/1", {"file": str(out), "bytes": len(data), **_values(found)})
+    else:
+        print(f"{out}: {len(data):,} bytes prove block {found.header.id.hex()} at height {height} final")
+
+
+def read_proof(path: Path) -> bytes:
+    from p2pledger.primitives.errors import InvalidInput
+
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise InvalidInput(f"{path} cannot be read", why=error.strerror or "", code="no_file") from None
+
+
+def checked(path: Path, check: Callable[[bytes], Found], schema: str, as_json: bool) -> Found:
+    """What a file proves. If that is nothing, the reason is told, as ``schema`` with --json, and the exit code is 1."""
+    from p2pledger.primitives.errors import PeerFault
+    from p2pledger.primitives.text.saved_text import spoilt
+
+    data = read_proof(path)
+    try:
+        return check(data)
+    except PeerFault as fault:
+        why = spoilt(data)
+        if as_json:
+            values = {"file": str(path), "ok": False, "reason": fault.code, "sentence": str(fault)}
+            emit(schema, {**values, "spoilt": why})
+        else:
+            print(f"{path} proves nothing: {fault.code}\n  {fault}")
+            if why:
+                print(f"  {why}; ask for the file again, as an attachment or an archive")
+        raise SystemExit(1) from None
+
+
+def check_file(path: Path, genesis_hash: bytes | None, *, as_json: bool) -> None:
+    """Prints what a file proves, or the reason why it proves nothing; then the exit code is 1."""
+    from p2pledger.ledger.finality import check_finality
+
+    found = checked(path, lambda data: check_finality(data, genesis_hash), "p2pledger.verify.certificate/1", as_json)
+    if as_json:
+        values = {"file": str(path), "ok": True, "genesis_known": genesis_hash is not None, **_values(found)}
+        emit("p2pledger.verify.certificate/1", values)
+        return
+    header, validators = found.header, found.validators
+    print(f"block {header.id.hex()} is final")
+    print(f"  height {header.height}, epoch {header.epoch}, view {header.view}")
+    if found.certified != header:
+        print(f"  as an ancestor of the block at height {found.certified.height}")
+    print(f"  signed by {', '.join(found.signers)}: {counted(len(found.signers), 'validator')} of {len(validators)}")
+    known = "as known here" if genesis_hash is not None else "compare it with the one that you know"
+    print(f"  genesis {found.genesis_hash.hex()} ({known})")
+
+
+def _values(found: Finality) -> dict[str, Any]:
+    header, validators = found.header, found.validators
+    return {
+        "genesis_hash": found.genesis_hash.hex(),
+        "height": header.height,
+        "block": header.id.hex(),
+        "epoch": header.epoch,
+        "view": header.view,
+        "time_ms": header.time_ms,
+        "parent_state_root": header.parent_state_root.hex(),
+        "certified_height": found.certified.height,
+        "certified_epoch": found.certified.epoch,
+        "signers": list(found.signers),
+        "validators": len(validators),
+        "quorum": validators.quorum,
+    }

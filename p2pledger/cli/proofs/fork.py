@@ -1,0 +1,203 @@
+"""p2pledger fork: show where chains diverged, who signed twice, and which trades are affected."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.shared.views import AtOption, emit_statement, plain_of, read_view
+
+if TYPE_CHECKING:
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.primitives.responses.evidence import EvidenceList
+    from p2pledger.verification.divergence import Divergence
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Reorganisations, forks, and who signed twice.", no_args_is_help=True)
+
+
+@app.callback()
+def fork() -> None:
+    """Reorganisations, forks, and who signed twice."""
+
+
+@app.command()
+@command
+def show(
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    touched: Annotated[bool, typer.Option("--trades", help="List the transactions that fell out, too.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Show a node's head, why it follows that chain, and its last reorganisations with the trades that they touched.
+
+    \b
+    Examples: p2pledger fork show
+              p2pledger fork show --node VENUE-A --trades
+    """
+    import trio
+
+    from p2pledger.api.client import ForkLine, HeadAnswer
+    from p2pledger.cluster.remote import Remote
+
+    remote = Remote(directory)
+
+    async def run() -> tuple[str, HeadAnswer, tuple[ForkLine, ...]]:
+        async with remote.connect(node=node) as client:
+            return client.node.name, await client.head(), await client.forks()
+
+    name, head, forks = trio.run(run)
+    if as_json:
+        emit(
+            "p2pledger.fork/1",
+            {
+                "node": name,
+                "engine": remote.consortium.genesis.engine,
+                "head": {
+                    "height": head.height,
+                    "block": head.block.hex(),
+                    "weight": str(head.weight),
+                    "reason": head.reason,
+                    "final_height": head.final_height,
+                    "final_block": head.final_block.hex(),
+                },
+                "forks": [
+                    {
+                        "height": line.height,
+                        "depth": line.depth,
+                        "old": line.old.hex(),
+                        "new": line.new.hex(),
+                        "ancestor": line.ancestor.hex(),
+                        "reason": line.reason,
+                        "reverted": [identifier.hex() for identifier in line.reverted],
+                    }
+                    for line in forks
+                ],
+            },
+        )
+        return
+    print(f"head       {head.height:,}  {head.block.hex()}, weight {head.weight:,}")
+    print(f"final      {head.final_height:,}  {head.final_block.hex()}")
+    print(f"because    {head.reason or 'no other chain was seen'}")
+    if forks:
+        print()
+        titles = ("height", "left", "old head", "new head", "common", "trades", "because")
+        rows = [
+            (
+                line.height,
+                line.depth,
+                line.old.hex()[:12],
+                line.new.hex()[:12],
+                line.ancestor.hex()[:12],
+                len(line.reverted),
+                line.reason,
+            )
+            for line in forks
+        ]
+        print(table(titles, rows, right=("height", "left", "trades")))
+    if touched:
+        for line in forks:
+            for identifier in line.reverted:
+                print(f"reverted   {identifier.hex()}  by the change at height {line.height}")
+    say(f"{name} remembers {counted(len(forks), 'reorganisation')} since it was started")
+
+
+@app.command()
+@command
+def evidence(
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    at: AtOption = "",
+) -> None:
+    """List the validators that were reported to the ledger for signing twice.
+
+    \b
+    Example: p2pledger fork evidence
+    """
+    from dataclasses import replace
+
+    async def all_pages(asked: Questions) -> tuple[Viewed[EvidenceList], EvidenceList]:
+        answer = await asked.evidence()
+        lines = answer.statement.lines
+        while answer.statement.next:
+            answer = await asked.evidence(after=answer.statement.next)
+            lines += answer.statement.lines
+        return answer, replace(answer.statement, lines=lines)
+
+    (answer, found), _ = read_view(directory, node, lambda asked, names: all_pages(asked), at=at)
+    if as_json:
+        emit_statement("fork.evidence", answer, found)
+        return
+    if found.lines:
+        titles = ("validator", "signed two", "epoch", "view", "reported at", "key")
+        rows = [(one.name, one.kind, one.epoch, one.view, one.reported_height, one.key.hex()) for one in found.lines]
+        print(table(titles, rows, right=titles[2:5]))
+    say(f"{counted(len(found.lines), 'report')} of double signing at height {answer.height}")
+
+
+@app.command()
+@command
+def compare(
+    one: Annotated[Path, typer.Argument(metavar="A", help="Your node's folder: DIRECTORY/nodes/NAME.")],
+    other: Annotated[Path, typer.Argument(metavar="B", help="Another node's folder, or a copy without its key.")],
+    as_json: JsonOption = False,
+) -> None:
+    """Compare the final chains of two stopped nodes: who signed twice, and which trades and holdings differ.
+
+    Both chains are checked against the genesis of A, and executed again. Exit code 1 if they have forked.
+
+    \b
+    Example: p2pledger fork compare p2pledger-cluster/nodes/CCDC p2pledger-cluster/nodes/CSDC
+    """
+    from p2pledger.cluster.consortium import load_genesis
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.server.config import GENESIS_FILE
+    from p2pledger.storage.tables import CHAIN_FILE
+    from p2pledger.verification.divergence import compare_stores
+
+    for path in one / CHAIN_FILE, one / GENESIS_FILE, other / CHAIN_FILE:
+        if not path.is_file():
+            hint = "Name the folder of a node that has run: DIRECTORY/nodes/NAME"
+            raise InvalidInput(f"there is no {path.name} here", where=str(path.parent), hint=hint, code="no_file")
+    if one.samefile(other):
+        raise InvalidInput("A and B are the same folder", hint="Name the folders of two nodes", code="usage")
+    found = compare_stores(load_genesis(one), one, other)
+    if as_json:
+        emit("p2pledger.fork.compare/1", {"forked": bool(found.branches), **plain_of(found)})
+    elif found.branches:
+        _print_fork(found)
+    else:
+        print(f"no fork: both have the same final blocks up to height {found.common_height:,}, where one of them ends")
+    if found.branches:
+        raise SystemExit(1)
+
+
+def _print_fork(found: Divergence) -> None:
+    lettered = list(zip("AB", found.branches, strict=True))
+    verdict = "".join(f"; by the fork rule, {letter} goes on" for letter, one in lettered if one.goes_on)
+    print(f"the chains fork above height {found.common_height:,}{verdict}\n")
+    branches = [
+        (letter, one.store, one.height, "yes" if one.is_certified else "no", one.first_block.hex())
+        for letter, one in lettered
+    ]
+    print(table(("branch", "store", "ends at", "certified", "first block"), branches, right=("ends at",)))
+    signers = [(one.name, one.kind, one.epoch, one.view, one.key.hex()) for one in found.double_signers]
+    trades = [(one.what, one.id.hex(), one.reference, *one.outcomes) for one in found.trades]
+    holdings = [(one.name or one.account.hex(), one.asset, *one.amounts) for one in found.holdings]
+    for titles, rows in (
+        (("validator", "signed two", "epoch", "view", "key"), signers),
+        (("touched", "id", "reference", "on A", "on B"), trades),
+        (("holder", "asset", "holds on A", "holds on B"), holdings),
+    ):
+        if rows:
+            print(f"\n{table(titles, rows, right=('epoch', 'view', 'holds on A', 'holds on B'))}")
+    if signers:
+        say("--json has the two statements of each validator, for: p2pledger market report")
+    else:
+        say("these two stores convict nobody")

@@ -1,0 +1,120 @@
+"""p2pledger verify: check stores, finality proofs and exports offline."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger._moved import moved_names
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
+from p2pledger.cli.output import command, emit, say, table
+
+__all__ = ["doctor", "verify"]  # noqa: F822 (moved)
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+
+@command
+def verify(
+    node: Annotated[str, typer.Argument(help="A node's name; all nodes of the cluster if not given.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    certificate: Annotated[
+        Path | None, typer.Option("--certificate", help="Check this proof that a block is final instead of stores.")
+    ] = None,
+    genesis_hash: Annotated[
+        str,
+        typer.Option("--genesis-hash", metavar="HEX", help="The network's, for files; else the directory's."),
+    ] = "",
+    as_json: JsonOption = False,
+    export: Annotated[
+        Path | None, typer.Option("--export", metavar="FOLDER", help="Check what export wrote instead of stores.")
+    ] = None,
+) -> None:
+    """Check stored data offline: checksums, linkage, certificates, signatures, and all blocks executed again.
+
+    The nodes must not be running. Exit code 1 if anything is wrong; the damaged block is named. With --certificate
+    a file is checked instead, which needs no store and no node, only the hash of the genesis.
+    """
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.verification.stores import Audit, audit_directory
+
+    if export is not None:
+        from p2pledger.cli.proofs.verify_export import check_export
+
+        if certificate is not None or node:
+            raise InvalidInput("--export goes with neither a node nor --certificate", code="usage")
+        check_export(export, known_hash(genesis_hash, directory), as_json=as_json)
+        return
+    if certificate is not None:
+        from p2pledger.cli.proofs.certificate import check_file
+
+        check_file(certificate, known_hash(genesis_hash, directory), as_json=as_json)
+        return
+    audits, unreadable, findings = audit_directory(directory, node)
+    sound = [audit for audit in audits if not audit.findings]
+
+    def verdict_of(audit: Audit) -> str:
+        if audit.name in unreadable:
+            return "UNREADABLE"
+        return "DAMAGED" if audit.findings else "sound"
+
+    if as_json:
+        emit(
+            "p2pledger.verify/1",
+            {
+                "directory": str(directory),
+                "ok": not findings,
+                "nodes": [
+                    {
+                        "name": audit.name,
+                        "ok": not audit.findings,
+                        "verdict": verdict_of(audit).lower(),
+                        "height": audit.height,
+                        "first_height": audit.first_height,
+                        "executed_from": audit.executed_from,
+                        "transactions": audit.transactions,
+                        "state_root": audit.state_root,
+                        "findings": list(audit.findings),
+                    }
+                    for audit in audits
+                ],
+                "findings": findings,
+            },
+        )
+    else:
+        rows = [
+            (audit.name, verdict_of(audit), audit.height, audit.transactions,
+             audit.state_root[:16])
+            for audit in audits
+        ]  # fmt: skip
+        print(
+            table(("node", "verdict", "height", "transactions", "state root"), rows, right=("height", "transactions"))
+        )
+        for audit in sound:
+            if audit.executed_from > 1:
+                kept = f"{audit.name} keeps blocks from height {audit.first_height} on"
+                say(f"  {kept}; executed from height {audit.executed_from}, on a proved snapshot")
+        for finding in findings:
+            say(f"  {finding}")
+    if findings:
+        raise SystemExit(1)
+
+
+def known_hash(text: str, directory: Path) -> bytes | None:
+    """The hash of the genesis that the user knows: as given, or of the cluster in the directory, if there is one."""
+    from p2pledger.cluster.consortium import load_genesis
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.server.config import GENESIS_FILE
+
+    if not text:
+        return load_genesis(directory).hash if (directory / GENESIS_FILE).is_file() else None
+    try:
+        known = bytes.fromhex(text)
+    except ValueError:
+        known = b""
+    if len(known) != 32:
+        raise InvalidInput(f"{text!r} is not the hash of a genesis", why="64 hexadecimal digits", code="usage")
+    return known

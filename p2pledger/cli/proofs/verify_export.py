@@ -1,0 +1,32 @@
+"""p2pledger verify --export: print the result of ``verification/exports.py``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from p2pledger.cli.output import emit, say, table
+from p2pledger.verification.exports import audit_export
+
+__all__ = ["check_export"]
+
+
+def check_export(out: Path, known: bytes | None, *, as_json: bool) -> None:
+    """Prints a verdict for each file. Exit code 1 unless all are proved."""
+    found = audit_export(out, known)
+    verdicts, genesis_hash, block = found.verdicts, found.genesis_hash, found.block.hex()
+    ok = all(verdict["ok"] for verdict in verdicts)
+    if as_json:
+        about = {"genesis_hash": (genesis_hash or b"").hex(), "genesis_known": known is not None}
+        emit(
+            "p2pledger.verify.export/1",
+            {"ok": ok, **about, "block": block, "signed_final": found.is_signed, "files": verdicts},
+        )
+    else:
+        lines = [(each["file"], "proved" if each["ok"] else "NOT PROVED", each["sentence"]) for each in verdicts]
+        print(table(("file", "verdict", ""), lines))
+    if genesis_hash:
+        say(f"genesis {genesis_hash.hex()} ({'as known here' if known else 'compare it with the one that you know'})")
+    if not found.is_signed:
+        say(f"nobody signs finality under this engine: compare block {block} of height {found.height} with a node")
+    if not ok:
+        raise SystemExit(1)

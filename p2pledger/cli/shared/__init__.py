@@ -1,0 +1,1 @@
+"""Options, lookups and output that several commands share."""

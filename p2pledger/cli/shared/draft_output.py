@@ -1,0 +1,81 @@
+"""Saves and prints the draft that a command creates instead of submitting a transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2pledger.cli.output import emit, say
+
+if TYPE_CHECKING:
+    from p2pledger.api.client import Client
+    from p2pledger.api.drafts import Draft
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["DraftOption", "operations_plain", "print_term_sheets", "tell_draft", "write_draft"]
+
+DraftOption = Annotated[
+    Path | None, typer.Option("--draft", metavar="FILE", help="Send nothing: write a draft that others can sign.")
+]
+
+
+async def write_draft(
+    client: Client, operations: Sequence[Operation], names: Names, path: Path, payer: bytes, max_fee: int | None
+) -> Draft:
+    """The draft of these operations, unsigned. Without ``payer`` the first who has to sign pays."""
+    from p2pledger.api.ledger import drafted
+
+    draft = await drafted(client, operations, names, payer=payer, max_fee=max_fee)
+    draft.save(path)
+    return draft
+
+
+def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
+    """What it says, and what comes next."""
+    from p2pledger.api.drafts import agreed_drafts
+
+    body = draft.transaction
+    agreed = {identifier.hex(): operations for identifier, _, operations in agreed_drafts(draft)}
+    if as_json:
+        operations = operations_plain(body.operations, draft.names)
+        told = {"id": draft.id.hex(), "network": body.network_id.hex(), "valid_until": body.valid_until}
+        if agreed:
+            told["agrees_to"] = {key: operations_plain(each, draft.names) or None for key, each in agreed.items()}
+        emit("p2pledger.draft/1", {**told, "operations": operations, "missing": list(draft.missing)})
+        return
+    print(draft.text())
+    for each in (body.operations, *agreed.values()):
+        print_term_sheets(each, draft.names)
+    left = f"sign {path} {draft.missing[0]}" if draft.missing else f"send {path}"
+    say(f"next: p2pledger draft {left}")
+    if len(draft.missing) > 1 and not draft.signatures:
+        say(f"  or: p2pledger draft post {path} --by {draft.missing[0]}")
+
+
+def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict[str, Any]]:
+    """Operations for JSON."""
+    from p2pledger.primitives.notation.operations import operation_plain
+    from p2pledger.primitives.schema.forms import operation_name
+
+    return [{"operation": operation_name(type(one)), "fields": operation_plain(one, names)} for one in operations]
+
+
+def print_term_sheets(operations: Sequence[Operation], names: Names) -> None:
+    """The terms of contracts and the changes of proposals: nobody reads them in hexadecimal."""
+    from p2pledger.cli.governance.proposal_text import options_text
+    from p2pledger.cli.trading.contract_files import sheet_text
+    from p2pledger.contracts.terms import Terms
+    from p2pledger.primitives.market.actions import ServiceBond
+    from p2pledger.primitives.market.contracts import AgreeContract
+    from p2pledger.primitives.market.governance import Decree, Option, Propose
+
+    for one in operations:
+        if isinstance(one, AgreeContract | ServiceBond):
+            print(f"\n{sheet_text(Terms.decode(one.terms))}\n")
+        elif isinstance(one, Propose | Decree):
+            options = one.options if isinstance(one, Propose) else [Option("yes", one.changes)]
+            print(f"\n{options_text(options, names)}\n")

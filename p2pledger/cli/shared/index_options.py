@@ -1,0 +1,153 @@
+"""Shared options of export, sql and audit check. They read the local index, even while its node is stopped."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from p2pledger.cli.output import say
+from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from p2pledger.data.source import Source
+    from p2pledger.ledger.books import Books
+    from p2pledger.primitives.responses.history import Moment
+    from p2pledger.server.index.past import Past
+
+__all__ = [
+    "AssetOption",
+    "FromOption",
+    "IndexOption",
+    "MemoryOption",
+    "PartyOption",
+    "SecondsOption",
+    "ToOption",
+    "emit_many",
+    "selected",
+]
+
+FromOption = Annotated[
+    str, typer.Option("--from", metavar="HEIGHT|TIME", help="The first block: a height, a time, or the start of a day.")
+]
+ToOption = Annotated[
+    str,
+    typer.Option("--to", "--at", metavar="HEIGHT|TIME", help="The last block: a height, a time, or the end of a day."),
+]
+AssetOption = Annotated[str, typer.Option("--asset", help="Only rows about this asset, such as CND100000017@CSDC.")]
+PartyOption = Annotated[str, typer.Option("--party", help="Only rows about this party, or about one account.")]
+IndexOption = Annotated[str, typer.Option("--node", help="Whose index to read; the first one if not given.")]
+SecondsOption = Annotated[int, typer.Option("--seconds", min=1, max=86_400, help="How long a query may run.")]
+MemoryOption = Annotated[
+    int, typer.Option("--memory", metavar="MIB", min=256, max=2**20, help="How much memory a query may take.")
+]
+
+_CATCH_UP: Final = "Let its node run, and ask again"
+_PATIENCE_S: Final = 5.0
+"""For the index to reach the node's newest block: whoever has just traded expects to see the trade."""
+
+
+@contextmanager
+def selected(
+    directory: Path,
+    node: str,
+    reader: str,
+    first: str = "",
+    last: str = "",
+    asset: str = "",
+    party: str = "",
+    *,
+    must_be_current: bool = False,
+) -> Iterator[tuple[Path, Source]]:
+    """The folder of the node, and the part of its index that the options name."""
+    from p2pledger.cluster.consortium import Consortium, load_genesis
+    from p2pledger.data.source import Selection, Source
+    from p2pledger.ledger.books import Books
+    from p2pledger.reports.names import find_party
+    from p2pledger.server.index.past import Past
+    from p2pledger.web.beside import folder_of
+
+    load_genesis(directory)  # It says best that there is no cluster.
+    folder = folder_of(directory, node)
+    key = Consortium.load(directory).keypair(reader).public_key if reader else b""
+    with closing(Past.beside(folder)) as past:
+        final, until_s = past.finals.newest(), time.monotonic() + _PATIENCE_S
+        while past.index.height < final and time.monotonic() < until_s:
+            time.sleep(0.05)
+        newest = past.index.height
+        if newest < final:
+            behind = f"the index has reached height {newest} of {final}"
+            if must_be_current:
+                raise InvalidInput(behind, hint=_CATCH_UP, code="index_behind")
+            say(f"{behind}; it catches up while its node runs")
+        books = Books(past.index.at(newest))
+        named = _asset(books, asset) if asset else b""
+        account = find_party(books, party) if party else b""
+        end = _last(past, last, named[12:], final) if last else newest
+        start = _first(past, first, named[12:], final) if first else 0
+        if start > end + 1 and last:
+            raise InvalidInput(
+                f"--from {first} is after --to {last}", why=f"these are heights {start} and {end}", code="usage"
+            )
+        if start > end:
+            say(f"there is no block from {first} on; the last one has height {end}")
+        yield folder, Source(past, Selection(start, end, named, account, key, reader))
+
+
+def _asset(books: Books, text: str) -> bytes:
+    """An ISIN or a currency alone will do where only one register has it."""
+    from p2pledger.ledger.tables import Asset
+    from p2pledger.primitives.names import asset_text, suggestion
+
+    known, typed = {asset_text(key): key for key, _ in books.rows(Asset)}, text.strip().upper()
+    found = [name for name in known if typed in (name, name.partition("@")[0])]
+    if len(found) > 1:
+        raise InvalidInput(f"{text} is in several registers", hint=f"Give {' or '.join(found)}", code="bad_asset_name")
+    if not found:
+        raise InvalidInput(f"there is no asset {text}", hint=suggestion(typed, list(known)), code="unknown_asset")
+    return known[found[0]]
+
+
+def _last(past: Past, text: str, register: bytes, final: int) -> int:
+    from p2pledger.api.index import read_moment
+
+    kind, number = read_moment(text)
+    found = _moment(past, kind, number, register, final)
+    if kind == "height" and number > found.height:
+        say(f"height {number} is not final yet; the newest one, {found.height}, answers")
+    elif kind != "height" and found.asked_ms < found.time_ms:
+        say(f"{text} is before the first block; that one answers")
+    return found.height
+
+
+def _first(past: Past, text: str, register: bytes, final: int) -> int:
+    from p2pledger.api.index import read_moment
+
+    kind, number = read_moment(text)
+    if kind == "height":
+        return number
+    before = _moment(past, kind, number - 1, register, final)
+    return 0 if before.asked_ms < before.time_ms else before.height + 1
+
+
+def _moment(past: Past, kind: str, number: int, register: bytes, final: int) -> Moment:
+    from p2pledger.server.index.past import NotKept
+
+    try:
+        return past.moment(kind, number, register, final=final)
+    except NotKept as error:
+        raise InvalidInput(str(error), hint=_CATCH_UP, code="index_behind") from None
+
+
+def emit_many(schema: str, values: dict[str, Any], name: str, items: Iterable[Any]) -> None:
+    """As ``emit``, with a last field that may be too long for memory."""
+    sys.stdout.write(json.dumps({"schema": schema, **values, name: []}, ensure_ascii=False).removesuffix("]}"))
+    for number, item in enumerate(items):
+        sys.stdout.write((", " if number else "") + json.dumps(item, ensure_ascii=False))
+    print("]}", flush=True)

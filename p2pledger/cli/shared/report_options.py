@@ -1,0 +1,176 @@
+"""Shared options of reports and audit trails: the period, the source files and the three output formats."""
+
+from __future__ import annotations
+
+import io
+import json
+import re
+import sys
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, fields, is_dataclass
+from decimal import Decimal
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from p2pledger.cli.output import say, table
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.primitives.text.display import plain_of
+
+if TYPE_CHECKING:
+    from p2pledger.ledger.market.reading.access import Reading
+    from p2pledger.server.index.past import Past
+
+__all__ = ["CsvOption", "FromOption", "Source", "ToOption", "one_format", "opened", "plain", "print_csv", "print_lines"]
+
+FromOption = Annotated[str, typer.Option("--from", metavar="HEIGHT|TIME", help="The first height, time or day.")]
+ToOption = Annotated[
+    str, typer.Option("--to", "--at", metavar="HEIGHT|TIME", help="The last height, time or day; else the newest.")
+]
+CsvOption = Annotated[bool, typer.Option("--csv", help="For a spreadsheet, on stdout.")]
+
+_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
+_PAGE: Final = 1_000
+"""Lines of a table below one heading: so many are in memory at once."""
+_PATIENCE_S: Final = 10.0
+"""For an index that is starting, or behind its node."""
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A node's files, the state at the end of the period, and the height before the period."""
+
+    past: Past
+    read: Reading
+    after: int
+
+    @property
+    def about(self) -> dict[str, Any]:
+        """For JSON."""
+        place = self.read.place
+        return {"height": place.height, "time": time_text(place.time_ms), "whole_market": self.read.scope.reads_all}
+
+
+@contextmanager
+def opened(directory: Path, node: str, member: str, first: str, last: str) -> Iterator[Source]:
+    """The files of a node with an index, running or not, as a member may read them, or as the node's operator."""
+    from p2pledger.cluster.consortium import Consortium, load_genesis
+    from p2pledger.reports.period import period_of, reading_at
+    from p2pledger.server.config import load_keypair
+    from p2pledger.web.beside import folder_of
+
+    load_genesis(directory)  # Its error says that there is no cluster.
+    folder = folder_of(directory, node)
+    keypair = Consortium.load(directory).keypair(member) if member else load_keypair(folder)
+    with closing(_past_of(folder)) as past:
+        final, until_s = past.finals.newest(), time.monotonic() + _PATIENCE_S
+        while past.index.height < final and time.monotonic() < until_s:
+            time.sleep(0.02)
+        reached = past.index.height
+        after, height = period_of(past, first, last) if reached >= 0 else (0, reached)
+        if reached <= height < final:  # The period may go on in blocks that the index lacks.
+            what = f"the index has reached height {reached} of {final}"
+            raise P2PLedgerError(
+                what, hint="Let its node run and ask again, or give an earlier --at", code="index_behind"
+            )
+        read = reading_at(past, height, past.reader(keypair.public_key, member))
+        since = f"after height {after}, " if first else ""
+        whose = "" if read.scope.reads_all else f"; only what {member} may read"
+        say(f"{since}up to height {height}, {time_text(read.place.time_ms)}{whose}")
+        yield Source(past, read, after)
+
+
+def _past_of(folder: Path) -> Past:
+    """Waits for the index of a node that has only just started."""
+    from p2pledger.server.index.past import Past
+    from p2pledger.storage.errors import StorageFailed
+
+    until_s = time.monotonic() + _PATIENCE_S
+    while True:
+        try:
+            return Past.beside(folder)
+        except StorageFailed as error:
+            if error.code != "no_index" or time.monotonic() > until_s:
+                raise
+        time.sleep(0.1)
+
+
+def one_format(as_json: bool, as_csv: bool) -> str:
+    """json, csv or table."""
+    if as_json and as_csv:
+        raise InvalidInput("--json and --csv exclude each other", hint="Give one of them", code="usage")
+    return "json" if as_json else "csv" if as_csv else "table"
+
+
+def plain(value: Any, name: str = "") -> Any:
+    """A line or its field for JSON: amounts as strings, times and days in ISO 8601, assets by name."""
+    if isinstance(value, str) or value is None:
+        return value
+    if isinstance(value, Decimal):
+        return f"{value:f}"
+    if isinstance(value, tuple):
+        return [plain(each) for each in value]
+    if name.endswith(("_ms", "_day")):
+        return (time_text if name.endswith("_ms") else day_text)(value) if value else None
+    if is_dataclass(value):
+        return {each.name.removesuffix("_ms"): plain(getattr(value, each.name), each.name) for each in fields(value)}
+    return plain_of(value)
+
+
+def print_lines(
+    form: str, schema: str, about: Mapping[str, Any], kind: type[Any], lines: Iterable[Any], hidden: Sequence[str] = ()
+) -> None:
+    """Dataclasses of one kind as json, csv or table, as they come. ``hidden``: fields that a table leaves out."""
+    if form == "json":
+        head = json.dumps({"schema": f"p2pledger.{schema}/1", **about}, ensure_ascii=False)
+        sys.stdout.write(f'{head[:-1]}, "lines": [')
+        for number, line in enumerate(lines):
+            sys.stdout.write(f"{', ' if number else ''}{json.dumps(plain(line), ensure_ascii=False)}")
+        print("]}", flush=True)
+        return
+    names = [each.name for each in fields(kind) if form == "csv" or each.name not in hidden]
+    titles = [name.removesuffix("_ms") for name in names]
+    rows = ([_cell(getattr(line, name), name, is_short=form == "table") for name in names] for line in lines)
+    if form == "csv":
+        print_csv(titles, rows)
+        return
+    is_empty = True
+    while page := list(islice(rows, _PAGE)):
+        right = [title for at, title in enumerate(titles) if any(isinstance(row[at], Decimal) for row in page)]
+        print(table(titles, ([each if isinstance(each, str) else f"{each:,f}" for each in row] for row in page), right))
+        is_empty = False
+    if is_empty:
+        say("there is nothing to list")
+
+
+def _cell(value: Any, name: str, *, is_short: bool) -> str | Decimal:
+    if isinstance(value, Decimal):
+        return value
+    if is_short and isinstance(value, bytes) and len(value) == 32:
+        return value.hex()[:16]
+    value = plain(value, name)
+    if isinstance(value, int | float):
+        return Decimal(str(value))
+    return ", ".join(map(str, value)) if isinstance(value, list) else value or ""
+
+
+def print_csv(titles: Sequence[str], rows: Iterable[Sequence[str | Decimal]]) -> None:
+    """UTF-8 with a byte order mark, whatever the terminal has. Texts stay texts in a spreadsheet."""
+    from p2pledger.data.formats import text_cell
+
+    def cell(value: str | Decimal) -> str:
+        if isinstance(value, Decimal):
+            return f"{value:f}"
+        return value if not value or _DATE.fullmatch(value) else text_cell(value)
+
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(encoding="utf-8")
+    sys.stdout.write(f"\ufeff{','.join(titles)}\r\n")
+    for row in rows:
+        sys.stdout.write(",".join(map(cell, row)) + "\r\n")
+    sys.stdout.flush()

@@ -1,0 +1,198 @@
+"""Submits or dry-runs one transaction for a command, and prints the outcome."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2pledger.cli.output import emit, lacks_text, say, say_refusal
+from p2pledger.cli.shared.draft_output import tell_draft, write_draft
+from p2pledger.cli.shared.names import known_names
+from p2pledger.cli.shared.views import plain_of
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from p2pledger.api.client import Client, Outcome, SimulationAnswer
+    from p2pledger.api.drafts import Draft
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.chain.transactions import Operation, Transaction
+    from p2pledger.primitives.keys import Keypair
+    from p2pledger.primitives.responses.views import ShortLine
+
+__all__ = ["Ending", "MaxFeeOption", "SimulateOption", "TimeoutOption", "ended", "finish", "send"]
+
+SimulateOption = Annotated[
+    bool, typer.Option("--simulate", help="Only ask what would happen; nothing is sent to the ledger.")
+]
+MaxFeeOption = Annotated[
+    int | None,
+    typer.Option("--max-fee", min=0, help="The most native money to pay; the network's fee if not given.", metavar="N"),
+]
+TimeoutOption = Annotated[float, typer.Option("--timeout", min=0.1, help="Seconds to wait until it is final.")]
+
+
+@dataclass(frozen=True, slots=True)
+class Ending:
+    """What became of a transaction; of one that is only simulated, what would become of it."""
+
+    id: bytes
+    valid_until: int
+    height: int
+    code: int
+    operation: int
+    """The one that was refused, by its place; ``WHOLE_TRANSACTION`` if it was no single one."""
+    rule: str
+    is_simulated: bool = False
+    seconds: float = 0.0
+    """From its submission until it was seen final."""
+    short: tuple[ShortLine, ...] = ()
+    """Who lacks what, where it was refused for that."""
+
+    @property
+    def values(self) -> dict[str, Any]:
+        """As data, without the operation."""
+        from p2pledger.primitives.reasons import Reason, sentence_of
+
+        return {
+            "id": self.id.hex(),
+            "valid_until": self.valid_until,
+            "simulated": self.is_simulated,
+            "height": self.height,
+            "code": self.code,
+            "reason": Reason(self.code).title,
+            "sentence": sentence_of(self.code),
+            "rule": self.rule,
+            "seconds": round(self.seconds, 4),
+            "short": plain_of(self.short),
+        }
+
+    @property
+    def refused_at(self) -> int | None:
+        """The place of the operation that was refused; None if it was no single one, or none."""
+        from p2pledger.primitives.reasons import WHOLE_TRANSACTION
+
+        return None if self.code == 0 or self.operation == WHOLE_TRANSACTION else self.operation
+
+    def tell(self, *, operation: str = "", made: str = "") -> None:
+        """One line of data, and what a refusal means. A transaction with a single ``operation`` is told by its name;
+        ``made`` is the identifier of what it made."""
+        from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+
+        good, bad = ("would succeed", "would be refused") if self.is_simulated else ("final", "refused")
+        told = f"{self.id.hex()}  valid until height {self.valid_until}"
+        if self.code == 0:
+            print(f"{good} at height {self.height}  {told}")
+            if made:
+                print(f"made  {made}")
+            if self.seconds:
+                say(f"seen final after {self.seconds * 1_000:.0f} ms")
+        else:
+            which = "" if operation or self.operation == WHOLE_TRANSACTION else f" (operation {self.operation + 1})"
+            print(f"{bad}: {Reason(self.code).title}{which}  {told}")
+            say_refusal(self.code, self.rule, operation, map(lacks_text, self.short))
+
+
+async def finish(
+    client: Client, transaction: Transaction, keypairs: Iterable[Keypair], *, simulate: bool, timeout_s: float
+) -> Ending:
+    """Signs it, sends it and waits until it is final; or only asks. Errors say how to look for it later."""
+    return await ended(client, transaction, transaction.sign(keypairs), simulate=simulate, timeout_s=timeout_s)
+
+
+async def ended(
+    client: Client, transaction: Transaction, data: bytes, *, simulate: bool = False, timeout_s: float
+) -> Ending:
+    """The same of ``data``, the transaction as others have signed it."""
+    import time
+
+    from p2pledger.primitives.errors import P2PLedgerError
+    from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, rule_named
+    from p2pledger.primitives.schema.forms import operation_name
+
+    begun = time.monotonic()
+    found: Outcome | SimulationAnswer
+    try:
+        if simulate:
+            found = await client.simulate(data)
+        else:
+            [found] = await client.submit_and_wait([data], timeout_s=timeout_s)
+    except P2PLedgerError as error:
+        # Whoever does not know how it ended must at least know what to look for.
+        error.where = ", ".join(filter(None, (f"transaction {transaction.id.hex()}", error.where)))
+        if error.code in ("timeout", "timed_out", "connection_lost"):
+            error.hint = (
+                f"It may still become final. Look with: p2pledger tx show {transaction.id.hex()} "
+                f"--valid-until {transaction.valid_until}"
+            )
+        raise
+    seconds = 0.0 if simulate else time.monotonic() - begun
+    at = found.operation
+    refused = "" if at == WHOLE_TRANSACTION else operation_name(type(transaction.operations[at]))
+    rule = rule_named(found.code, found.rule, refused)
+    short = await _short_of(client, transaction) if found.code == Reason.INSUFFICIENT_FREE else ()
+    return Ending(transaction.id, transaction.valid_until, found.height, found.code, at, rule, simulate, seconds, short)
+
+
+async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine, ...]:
+    """Who lacks what for a transaction. Its end is known; that nobody can say this is no reason not to tell it."""
+    from p2pledger.api.client import RequestFailed
+    from p2pledger.primitives.codec import encode
+
+    try:
+        told = await client.shortages([encode(operation.values()) for operation in transaction.operations])
+    except RequestFailed:  # a node of an earlier version does not know the question
+        return ()
+    return told.statement.lines
+
+
+def send(
+    remote: Remote,
+    signers: Sequence[str],
+    assets: Sequence[bytes],
+    operations: Callable[[dict[bytes, int]], Sequence[Operation]],
+    node: str,
+    simulate: bool,
+    timeout_s: float,
+    max_fee: int | None,
+    as_json: bool,
+    draft: Path | None = None,
+    **more: str,
+) -> None:
+    """Makes one transaction, signs it for these members, sends it and tells its end. The first of them pays the fee.
+
+    ``operations`` gets the decimals of ``assets``; ``more`` goes into the JSON object. Exit code 1 if it is refused.
+    ``draft``: the file in which it is left for them to sign, and nothing is sent.
+    """
+    import trio
+
+    from p2pledger.cluster.remote import decimals_of
+
+    if draft is not None:
+
+        async def leave(path: Path) -> Draft:
+            async with remote.connect(node=node) as client:
+                todo = operations(await decimals_of(client, assets))
+                payer, names = remote.consortium.account(signers[0]), await known_names(client, remote)
+                return await write_draft(client, todo, names, path, payer, max_fee)
+
+        tell_draft(trio.run(leave, draft), draft, as_json=as_json)
+        return
+
+    async def run() -> Ending:
+        async with remote.connect(signers[0], node) as client:
+            todo = operations(await decimals_of(client, assets))
+            transaction = await client.draft(todo, remote.consortium.account(signers[0]), max_fee=max_fee)
+            keypairs = [remote.consortium.keypair(name) for name in signers]
+            return await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout_s)
+
+    ending = trio.run(run)
+    if as_json:
+        emit("p2pledger.tx/1", {**ending.values, "operation": ending.refused_at, **more})
+    else:
+        ending.tell()
+    if ending.code != 0:
+        raise SystemExit(1)

@@ -1,0 +1,170 @@
+"""Shared code of the commands that query one view of the market and print the response.
+
+The node responds from one consistent state and reports its height. With ``--at``, the index responds from an earlier
+state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+import typer
+
+from p2pledger._moved import moved_names
+from p2pledger.cli.output import emit, say
+from p2pledger.cli.shared.names import known_names
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from p2pledger.api.client import Client
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+
+__all__ = [
+    "AtOption",
+    "LookOption",
+    "ReaderOption",
+    "WhoArgument",
+    "asked_at",
+    "day_text",
+    "emit_statement",
+    "plain_of",
+    "read_view",
+    "reference_of",
+    "state_of",
+    "time_of",
+    "time_text",
+    "who_text",
+]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+_T = TypeVar("_T")
+
+WhoArgument = Annotated[str, typer.Argument(metavar="WHO", help="A party's name, or an account in hexadecimal.")]
+ReaderOption = Annotated[
+    str, typer.Option("--as", metavar="NAME", help="The member as which you look; his key must be here.")
+]
+LookOption = Annotated[
+    str, typer.Option("--as", metavar="NAME", help="The member as which you look; in a closed network he sees his own.")
+]
+
+
+AtOption = Annotated[
+    str,
+    typer.Option(
+        "--at",
+        metavar="HEIGHT|TIME",
+        help="As it was after the block of a height, at a time, or at the end of a day such as 2026-03-02.",
+    ),
+]
+
+
+@asynccontextmanager
+async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator[Questions]:
+    """Who answers about the state at a height, time or day: the node itself about the newest one, else an index.
+
+    A day ends by the calendar of the register of ``asset``, where the question is about one.
+    """
+    if not at:
+        yield client
+        return
+    from p2pledger.api.index import earlier
+
+    async with earlier(client, at, register=asset[12:]) as past:
+        found = past.of
+        if at.strip().isdecimal() and int(at) > found.height:
+            say(f"height {at} is not final yet; the newest one answers")
+        if 0 < found.asked_ms < found.time_ms:
+            say(f"{at} is before the first block; that one answers")
+        day = f"; the day ended at {time_text(found.asked_ms)}, by calendar {found.calendar}" if found.calendar else ""
+        say(f"as it was after the block of height {found.height}, {time_text(found.time_ms)}{day}")
+        yield past
+
+
+def time_of(asked: Questions) -> dict[str, str]:
+    """For JSON, the time of the earlier state that is asked about; nothing for the newest one."""
+    from p2pledger.api.index import Earlier
+    from p2pledger.primitives.text.dates import time_text
+
+    return {"time": time_text(asked.of.time_ms)} if isinstance(asked, Earlier) else {}
+
+
+def read_view(
+    directory: Path,
+    node: str,
+    ask: Callable[[Questions, Names], Awaitable[_T]],
+    reader: str = "",
+    at: str = "",
+    asset: bytes = b"",
+) -> tuple[_T, Names]:
+    """The answer of a node, or of its index ``at`` a height, time or day, and the names of whom it is about."""
+    import trio
+
+    from p2pledger.cluster.remote import Remote
+
+    remote = Remote(directory)
+
+    async def run() -> tuple[_T, Names]:
+        async with remote.connect(reader, node) as client:
+            names = await known_names(client, remote)
+            async with asked_at(client, at, asset) as asked:
+                return await ask(asked, names), names
+
+    return trio.run(run)
+
+
+def reference_of(field: str, text: str) -> bytes:
+    from p2pledger.primitives.notation.operations import Names, value_of
+    from p2pledger.primitives.schema.forms import Reference
+
+    identifier: bytes = value_of(Reference(field), text, Names())
+    return identifier
+
+
+def who_text(names: Names, account: bytes) -> str:
+    return "" if not account else names.name_of(account) or account.hex()[:16]
+
+
+def time_text(time_ms: int) -> str:
+    from datetime import UTC, datetime
+
+    if not time_ms:
+        return ""
+    try:
+        return datetime.fromtimestamp(time_ms / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S") + " UTC"
+    except (OverflowError, ValueError, OSError):
+        return str(time_ms)
+
+
+def day_text(day: int) -> str:
+    from datetime import date, timedelta
+
+    try:
+        return str(date(1970, 1, 1) + timedelta(days=day))
+    except OverflowError:
+        return str(day)
+
+
+def plain_of(item: Any) -> Any:
+    """A statement as JSON wants it: fields by name, bytes in hexadecimal, assets by their names."""
+    from p2pledger.primitives.text import display as shown
+
+    return shown.plain_of(item)
+
+
+def emit_statement(what: str, answer: Viewed[Any], part: object = None, **more: Any) -> None:
+    """A statement, or a ``part`` of it, as one JSON object, with what else is to be told beside its fields."""
+    emit(f"p2pledger.{what}/1", {**state_of(answer), **plain_of(part or answer.statement), **more})
+
+
+def state_of(answer: Viewed[Any]) -> dict[str, Any]:
+    """Which state an answer is about, for JSON; of an earlier one also its time."""
+    from p2pledger.primitives.text.dates import time_text
+
+    told = {"height": answer.height, "state_root": answer.state_root.hex()}
+    return {**told, "time": time_text(answer.time_ms)} if answer.time_ms else told

@@ -1,0 +1,347 @@
+"""p2pledger contract agree, service, list and status, and p2pledger portfolio: contracts on the ledger."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from itertools import product
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, listing, say, table
+from p2pledger.cli.shared.draft_output import DraftOption
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
+from p2pledger.cli.shared.views import (
+    AtOption,
+    LookOption,
+    WhoArgument,
+    emit_statement,
+    read_view,
+    reference_of,
+    who_text,
+)
+from p2pledger.cli.trading.contract_files import (
+    AssumeOption,
+    FileArgument,
+    only_contract,
+    print_flows,
+    sheet_text,
+    values_of,
+)
+from p2pledger.cli.trading.market import send_operation
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from pathlib import Path
+
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.contracts.observed import Observed
+    from p2pledger.contracts.running import Event
+    from p2pledger.contracts.schedules import BusinessDays
+    from p2pledger.contracts.terms import Terms
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.views import ContractLine, Contracts
+
+__all__ = ["agree", "listed", "portfolio", "service", "status"]
+
+PublishersOption = Annotated[
+    list[str] | None,
+    typer.Option("--publisher", metavar="NAME", help="Who tells prices and rates; repeat it for whoever is next."),
+]
+GreatestAgeOption = Annotated[
+    int, typer.Option("--greatest-age", min=0, max=10_000, help="Days for which a price or rate stays good.")
+]
+
+
+@command
+def agree(
+    file: FileArgument,
+    by: Annotated[str, typer.Option("--by", metavar="NAME", help="The member from whose side the terms are written.")],
+    other: Annotated[str, typer.Option("--with", metavar="NAME", help="The other side.")],
+    publishers: PublishersOption = None,
+    greatest_age: GreatestAgeOption = 5,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    simulate: SimulateOption = False,
+    timeout: TimeoutOption = 60.0,
+    max_fee: MaxFeeOption = None,
+    as_json: JsonOption = False,
+    draft: DraftOption = None,
+) -> None:
+    """Begin a contract between two members, by the terms in a file. From then on the ledger pays what is due.
+
+    Currencies in it are assets of the ledger, such as CNY@ICBC. Both sign: with their keys in the directory, or each
+    on his own machine, with --draft.
+
+    \b
+    Example: p2pledger contract agree loan.json --by broker-1 --with broker-2
+    """
+    import os
+
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.market.contracts import AgreeContract
+
+    remote, terms = Remote(directory), _terms_in(file)
+    if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
+        say("initialExchangeDate is not after statusDate: the ledger takes the principal for paid")
+    one, two, *believed = (remote.consortium.account(name) for name in (by, other, *(publishers or ())))
+    operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
+    identifier = operation.id.hex()
+    send(
+        remote, [by, other], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json, draft,
+        contract=identifier,
+    )  # fmt: skip
+    say(f"contract {identifier}, terms {terms.hash.hex()}")
+
+
+@command
+def service(
+    file: FileArgument,
+    asset: Annotated[str, typer.Option("--asset", help="The bond, such as CND100000017@CSDC.")],
+    by: Annotated[str, typer.Option("--by", metavar="NAME", help="Its issuer, whose money the ledger draws.")],
+    per: Annotated[str, typer.Option("--per", metavar="UNITS", help="For how many units the terms are written.")],
+    record_days: Annotated[
+        int, typer.Option("--record-days", min=1, max=30, help="Business days from a record day to its payment.")
+    ] = 1,
+    rounding: Annotated[str, typer.Option("--rounding", help="Of each coupon: down, half_up or half_even.")] = "down",
+    publishers: PublishersOption = None,
+    greatest_age: GreatestAgeOption = 5,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    simulate: SimulateOption = False,
+    timeout: TimeoutOption = 60.0,
+    max_fee: MaxFeeOption = None,
+    as_json: JsonOption = False,
+    draft: DraftOption = None,
+) -> None:
+    """Let the ledger pay all coupons of a bond to its holders, and redeem it, by the terms in a file.
+
+    The issuer and the bond's depository sign. `p2pledger actions ASSET` shows the next payment.
+
+    \b
+    Example: p2pledger contract service bond.json --asset CND100000017@CSDC --by CCDC --per 100
+    """
+    fields = {
+        "by": by,
+        "asset": asset,
+        "per": per,
+        "terms": _terms_in(file).encode().hex(),
+        "record_days": str(record_days),
+        "rounding": rounding,
+        "publishers": ",".join(publishers or ()),
+        "greatest_age": str(greatest_age),
+    }
+    send_operation("service-bond", fields, None, directory, node, simulate, timeout, max_fee, as_json, draft)
+
+
+def _terms_in(file: Path) -> Terms:
+    """Those of the one contract in a file. What contradicts in them is named before anybody signs."""
+    from p2pledger.contracts.checks import faults_of
+    from p2pledger.primitives.errors import InvalidInput
+
+    terms = only_contract(file, "Agree on one at a time").terms
+    for fault in faults_of(terms):
+        if fault.is_fatal:
+            raise InvalidInput(f"{fault.term} {fault.what}", where=str(file), hint=fault.hint, code="bad_terms")
+        say(f"note: {fault.term} {fault.what}")
+    return terms
+
+
+@command
+def listed(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List what a member has agreed upon with others, and what happens next.
+
+    \b
+    Example: p2pledger contract list broker-1
+    """
+    answer, names = _contracts_of(who, directory, node, reader, at=at)
+    lines = answer.statement.lines
+    if as_json:
+        emit_statement("contracts", answer)
+        return
+
+    if lines:
+        print(_listed(lines, names))
+    say(f"{counted(len(lines), 'contract')} of {who} at height {answer.height}")
+
+
+@command
+def status(
+    identifier: Annotated[str, typer.Argument(metavar="ID", help="The identifier of the contract.")],
+    assume: AssumeOption = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show one contract on the ledger: its terms, what secures it, and what is still to be paid.
+
+    \b
+    Example: p2pledger contract status ID
+    """
+    from p2pledger.contracts.observed import Observed
+    from p2pledger.contracts.terms import Terms
+    from p2pledger.primitives.errors import InvalidInput
+
+    calendars: dict[str, BusinessDays] = {}
+
+    async def ask(client: Questions, names: Names) -> Viewed[Contracts]:
+        calendars.update(await _calendars(client))
+        return await client.contract(reference_of("contract", identifier))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("contracts", answer)
+        return
+    [line] = answer.statement.lines
+    terms = Terms.decode(line.terms)
+    print(f"{sheet_text(terms)}\n")
+    by, other = who_text(names, line.by), who_text(names, line.other)
+    try:
+        events = [
+            event for event in _projected(line, Observed().assuming(values_of(assume)), calendars) if event.payoff
+        ]
+        print_flows(f"What {by} gets from {other}", terms, events)
+    except InvalidInput as error:
+        say(f"what is still to be paid is not known: {error}")
+    print(_listed([line], names))
+
+
+@command
+def portfolio(
+    who: WhoArgument,
+    assume: AssumeOption = None,
+    asset: Annotated[str, typer.Option("--asset", help="Only contracts that pay this, such as CNY@ICBC.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Add up by month what a member will get and pay under all of its contracts.
+
+    Contracts that depend on a rate or a price need it by --assume. Those that cannot be added up are named.
+
+    \b
+    Example: p2pledger portfolio broker-1 --assume SHIBOR-3M=0.018
+    """
+    from p2pledger.contracts.observed import Observed
+    from p2pledger.contracts.sheets import amount_text
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.responses.views import Contracts
+
+    assumed = Observed().assuming(values_of(assume))
+    calendars: dict[str, BusinessDays] = {}
+    answer, _ = _contracts_of(who, directory, node, reader, calendars, at=at)
+    accounts = answer.statement.accounts
+    sums: dict[tuple[str, str], list[int]] = defaultdict(lambda: [0, 0])
+    found, unknown = [], {}
+    for line in answer.statement.lines:
+        try:
+            events = _projected(line, assumed, calendars)
+        except InvalidInput as error:
+            unknown[line.contract.hex()] = str(error)
+            continue
+        paid = [event for event in events if event.payoff and asset in ("", event.currency)]
+        found += [line] if paid else []
+        sides = [sign for account, sign in ((line.by, 1), (line.other, -1)) if account in accounts]
+        for event, sign in product(paid, sides):
+            payoff = sign * event.payoff
+            sums[_month(event.time), event.currency][payoff < 0] += payoff
+    rows = [
+        (month, currency, amount_text(gets), amount_text(-pays), amount_text(gets + pays))
+        for (month, currency), (gets, pays) in sorted(sums.items())
+    ]
+    if as_json:
+        months = [dict(zip(("month", "asset", "gets", "pays", "net"), row, strict=True)) for row in rows]
+        emit_statement("portfolio", answer, Contracts(accounts, tuple(found)), months=months, unknown=unknown)
+        return
+    if rows:
+        print(table(("month", "", "gets", "pays", "net"), rows, right=("gets", "pays", "net")))
+    for identifier, why in unknown.items():
+        say(f"left out: {identifier}: {why}")
+    say(f"{counted(len(found), 'contract')} of {who} at height {answer.height}")
+
+
+def _listed(lines: Sequence[ContractLine], names: Names) -> str:
+    from p2pledger.contracts.terms import Terms
+    from p2pledger.contracts.words import CHOICES
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    def pledged(line: ContractLine) -> str:
+        return "; ".join(
+            f"{who_text(names, each.account)}: {amount_text(each.amount, each.decimals)} {asset_text(each.asset)}"
+            for each in line.pledged
+        )
+
+    return listing(
+        lines,
+        ("id", lambda line: line.contract.hex()),
+        ("what", lambda line: CHOICES["contractType", Terms.decode(line.terms).contractType].english),
+        ("between", lambda line: f"{who_text(names, line.by)} and {who_text(names, line.other)}"),
+        ("pledged", pledged),
+        ("", lambda line: line.status),
+        ("next", lambda line: line.next),
+    )
+
+
+def _contracts_of(
+    who: str,
+    directory: Path,
+    node: str,
+    reader: str,
+    calendars: dict[str, BusinessDays] | None = None,
+    at: str = "",
+) -> tuple[Viewed[Contracts], Names]:
+    """The contracts of a member. ``calendars`` is filled with those of the ledger."""
+
+    async def ask(client: Questions, names: Names) -> Viewed[Contracts]:
+        if calendars is not None:
+            calendars.update(await _calendars(client))
+        return await client.contracts(account_named_by(names, who))
+
+    return read_view(directory, node, ask, reader, at)
+
+
+async def _calendars(client: Questions) -> dict[str, BusinessDays]:
+    """Those of the ledger, by their names."""
+    from p2pledger.ledger.market.conditions.calendars import CalendarRow
+    from p2pledger.ledger.tables import Table
+
+    rows = [CalendarRow.decode(data) for _, data in (await client.rows(Table.CALENDARS)).lines]
+    return {row.name: row.is_business_day for row in rows}
+
+
+def _projected(line: ContractLine, assumed: Observed, calendars: dict[str, BusinessDays]) -> list[Event]:
+    """What is still to come of a contract, from the side of ``by``."""
+    from dataclasses import replace
+
+    from p2pledger.contracts.observed import Unplanned
+    from p2pledger.contracts.running import State
+    from p2pledger.contracts.terms import Terms
+    from p2pledger.contracts.types import contract_of
+    from p2pledger.primitives.market.contracts import AgreeContract
+
+    terms = Terms.decode(line.terms)
+    told = replace(assumed, events=(Unplanned(line.exercised, "XD"),) if line.exercised else ())
+    contract = contract_of(
+        terms, told, 0, calendars.get(terms.calendar), line.rules_version or AgreeContract.rules_version
+    )
+    return contract.project(State.decode(line.state))
+
+
+def _month(moment: int) -> str:
+    from p2pledger.contracts.moments import moment_text
+
+    return moment_text(moment)[:7]

@@ -1,0 +1,410 @@
+"""p2pledger contract: the subcommands that work on files of contract terms, before they are signed."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2pledger.cli.options import JsonOption
+from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from p2pledger.contracts.checks import Fault
+    from p2pledger.contracts.reading import Filed
+    from p2pledger.contracts.running import Event
+    from p2pledger.contracts.terms import Terms
+    from p2pledger.primitives.errors import InvalidInput
+
+__all__ = ["AssumeOption", "FileArgument", "app", "only_contract", "print_flows", "sheet_text", "values_of"]
+
+app = typer.Typer(help="Read, check, compare and project standard contracts.", no_args_is_help=True)
+
+FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="A JSON file with contracts by their names.")]
+UntilOption = Annotated[str, typer.Option("--until", metavar="DATE", help="Look no further, such as 2035-12-31.")]
+AssumeOption = Annotated[
+    list[str] | None,
+    typer.Option("--assume", metavar="CODE=VALUE", help="A price or rate until the file has one; may be repeated."),
+]
+
+
+@app.callback()
+def contract() -> None:
+    """Read, check, compare and project standard contracts (ACTUS)."""
+
+
+@app.command()
+@command
+def example(
+    kind: Annotated[str, typer.Argument(metavar="TYPE", help="Such as PAM, ANN or SWPPV; all if not given.")] = "",
+) -> None:
+    """Print a file with a contract of a type, to begin with.
+
+    \b
+    Example: p2pledger contract example ANN > loans.json
+    """
+    import json
+
+    from p2pledger.contracts.examples import example_of
+    from p2pledger.contracts.types import FAMILIES
+    from p2pledger.primitives.errors import InvalidInput
+
+    if kind and kind.upper() not in FAMILIES:
+        raise InvalidInput(f"there is no contract type {kind!r}", hint=f"One of {', '.join(FAMILIES)}", code="usage")
+    types = [kind.upper()] if kind else [*FAMILIES]
+    print(json.dumps({f"my-{each.lower()}": example_of(each) for each in types}, indent=2))
+
+
+@app.command()
+@command
+def terms(word: Annotated[str, typer.Argument(help="Only terms with this word in them.")] = "") -> None:
+    """List the terms that contracts may have, and what each means.
+
+    \b
+    Examples: p2pledger contract terms rate
+              p2pledger contract terms 利率
+    """
+    from p2pledger.contracts.terms import KINDS
+    from p2pledger.contracts.words import TERMS
+
+    built_on = "a list; see: p2pledger contract example SWAPS"
+    forms = {
+        "moment": "2026-01-31",
+        "amount": "1050.25",
+        "rate": "0.05 or 5 %",
+        "number": "1.5",
+        "cycle": "P6M",
+        "period": "P10D",
+        "calendar": "NC, MF",
+    }
+    written = {name: ", ".join(kind.choices) or forms.get(kind.name, "text") for name, kind in KINDS.items()}
+    rows = [
+        (name, said.english, said.chinese, written.get(name, built_on))
+        for name, said in TERMS.items()
+        if word.lower() in f"{name} {said.english} {said.chinese}".lower()
+    ]
+    if rows:
+        print(table(("term", "meaning", "含义", "written as"), rows))
+    say(counted(len(rows), "term"))
+
+
+@app.command()
+@command
+def flows(
+    file: FileArgument, until: UntilOption = "", assume: AssumeOption = None, as_json: JsonOption = False
+) -> None:
+    """Show what each contract of a file pays, and when.
+
+    A positive amount is received, a negative one is paid. A contract with an error is named, and the others are shown;
+    the exit code is 2 then. With --json the object has the events of each contract under its name.
+
+    \b
+    Examples: p2pledger contract flows loans.json --until 2030-12-31
+              p2pledger contract flows floating.json --assume SHIBOR-3M=0.018
+    """
+    import json
+
+    from p2pledger.contracts.types import contract_of
+
+    latest, assumed, found = _moment(until), values_of(assume), {}
+
+    def project(filed: Filed) -> None:
+        events = contract_of(filed.terms, filed.observed.assuming(assumed), latest or filed.until).project()
+        is_right = filed.terms.contractType in ("OPTNS", "FUTUR", "CEG", "CEC")
+        found[filed.name] = [_plain(event, is_right) for event in events]
+        if not as_json:
+            print_flows(filed.name, filed.terms, events)
+
+    failed = _for_each(file, project)
+    if as_json:
+        print(json.dumps(found, ensure_ascii=False))
+    if failed:
+        raise SystemExit(ExitCode.USAGE)
+
+
+@app.command()
+@command
+def lint(file: FileArgument, as_json: JsonOption = False) -> None:
+    """Name the terms that are missing, contradict each other, or surprise. The exit code is 1 if a contract cannot run.
+
+    \b
+    Example: p2pledger contract lint loans.json
+    """
+    from p2pledger.contracts.checks import Fault
+    from p2pledger.contracts.types import lint as faults_in
+
+    found: dict[str, list[Fault]] = {}
+
+    def check(filed: Filed) -> None:
+        found[filed.name] = faults_in(filed.terms, filed.until)
+
+    def unread(name: str, error: InvalidInput) -> None:
+        found[name] = [Fault("", error.what, error.hint)]
+
+    _for_each(file, check, unread)
+    if as_json:
+        contracts = {
+            name: [
+                {"term": each.term, "what": each.what, "hint": each.hint, "is_fatal": each.is_fatal} for each in faults
+            ]
+            for name, faults in found.items()
+        }
+        emit("p2pledger.contract.lint/1", {"contracts": contracts})
+    else:
+        rows = [
+            (name, "error" if each.is_fatal else "note", f"{each.term} {each.what}".strip(), each.hint)
+            for name, faults in found.items()
+            for each in faults
+        ]
+        if rows:
+            print(table(("contract", "", "what", "next"), rows))
+    bad = sum(any(each.is_fatal for each in faults) for faults in found.values())
+    say(
+        f"{bad} of {counted(len(found), 'contract')} cannot run"
+        if bad
+        else f"{counted(len(found), 'contract')} can run"
+    )
+    if bad:
+        raise SystemExit(ExitCode.FAILED)
+
+
+@app.command()
+@command
+def show(file: FileArgument, as_json: JsonOption = False) -> None:
+    """Print the term sheet of each contract in English and Chinese, its formal terms, and the hash that binds them all.
+
+    \b
+    Example: p2pledger contract show loans.json
+    """
+    from p2pledger.contracts.sheets import sheet_of
+
+    found: dict[str, Any] = {}
+
+    def read(filed: Filed) -> None:
+        lines = list(sheet_of(filed.terms))
+        found[filed.name] = {
+            "hash": filed.terms.hash.hex(),
+            "terms": [
+                {
+                    "part": line.part.english,
+                    "term": line.term,
+                    "value": line.formal,
+                    "english": [line.label.english, line.value.english],
+                    "chinese": [line.label.chinese, line.value.chinese],
+                }
+                for line in lines
+            ],
+        }
+        if not as_json:
+            print(f"{filed.name}\n{sheet_text(filed.terms)}\n")
+
+    failed = _for_each(file, read)
+    if as_json:
+        emit("p2pledger.contract/1", {"contracts": found})
+    if failed:
+        raise SystemExit(ExitCode.USAGE)
+
+
+@app.command()
+@command
+def diff(
+    first: Annotated[Path, typer.Argument(metavar="FILE", help="A JSON file with one contract.")],
+    second: Annotated[Path, typer.Argument(metavar="OTHER", help="Another one.")],
+    until: UntilOption = "",
+    assume: AssumeOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Say how two contracts differ, in words and in money.
+
+    \b
+    Example: p2pledger contract diff draft.json signed.json
+    """
+    from p2pledger.contracts.sheets import amount_text, differences, payments
+    from p2pledger.contracts.types import contract_of
+    from p2pledger.primitives.errors import InvalidInput
+
+    one, other = only_contract(first), only_contract(second)
+    words, latest, assumed = differences(one.terms, other.terms), _moment(until), values_of(assume)
+    unknown = ""
+    try:
+        money = payments(
+            *(
+                contract_of(each.terms, each.observed.assuming(assumed), latest or each.until).project()
+                for each in (one, other)
+            )
+        )
+    except InvalidInput as error:
+        money, unknown = [], str(error)
+    if as_json:
+        emit(
+            "p2pledger.contract.diff/1",
+            {
+                "terms": [
+                    {
+                        "part": each.part.english,
+                        "term": each.term,
+                        "first": each.one.english,
+                        "second": each.other.english,
+                    }
+                    for each in words
+                ],
+                "money": [
+                    {
+                        "day": each.day,
+                        "currency": each.currency,
+                        "first": amount_text(each.first),
+                        "second": amount_text(each.second),
+                        "difference": amount_text(each.second - each.first),
+                    }
+                    for each in money
+                ],
+                "unknown": unknown,
+            },
+        )
+        return
+    left, right = (first.name, second.name) if first.name != second.name else (str(first), str(second))
+    rows = [
+        (each.part.english, each.label.english, each.one.english or "-", each.other.english or "-") for each in words
+    ]
+    print(table(("", "term", left, right), rows) if rows else "The terms are alike.")
+    if money:
+        amounts = [
+            (each.day, each.currency, *map(amount_text, (each.first, each.second, each.second - each.first)))
+            for each in money
+        ]
+        print(f"\n{table(('day', '', left, right, 'more'), amounts, right=(left, right, 'more'))}")
+    else:
+        print(f"\nWhat they pay cannot be compared: {unknown}" if unknown else "\nThey pay the same on the same days.")
+
+
+def _moment(until: str) -> int:
+    from p2pledger.contracts.moments import moment_of
+    from p2pledger.primitives.errors import InvalidInput
+
+    try:
+        return moment_of(until) if until else 0
+    except ValueError as error:
+        raise InvalidInput(f"--until: {error}", code="usage") from None
+
+
+def values_of(assume: list[str] | None) -> dict[str, int]:
+    """The numbers of ``--assume CODE=VALUE``, by their codes."""
+    from p2pledger.contracts.decimals import number_of
+    from p2pledger.primitives.errors import InvalidInput
+
+    values = {}
+    for each in assume or ():
+        code, _, value = each.rpartition("=")
+        try:
+            if not code:
+                raise ValueError("it has no code")
+            values[code] = number_of(value)
+        except ValueError as error:
+            raise InvalidInput(f"--assume {each}: {error}", hint="For example SHIBOR-3M=0.018", code="usage") from None
+    return values
+
+
+def _for_each(
+    file: Path, do: Callable[[Filed], None], unread: Callable[[str, InvalidInput], None] | None = None
+) -> int:
+    """Does something with each contract of a file. One that is wrong is told of and counted, and the others go on; the
+    error of an only one ends the command."""
+    from p2pledger.contracts.reading import contracts_in, read_contract
+    from p2pledger.primitives.errors import InvalidInput
+
+    contracts, failed = contracts_in(file.read_bytes(), str(file)), 0
+    for name, given in contracts.items():
+        try:
+            do(read_contract(name, given, str(file)))
+        except InvalidInput as error:
+            if unread is not None:
+                unread(name, error)
+                continue
+            if len(contracts) == 1:
+                raise
+            failed += 1
+            say(f"error: {name}: {error}")
+    return failed
+
+
+def sheet_text(terms: Terms) -> str:
+    """The hash of a contract, its terms in both languages, and as they are signed."""
+    from p2pledger.contracts.sheets import sheet_of
+
+    lines = list(sheet_of(terms))
+    tables = (
+        ("Term sheet", [(each.part.english, each.label.english, each.value.english) for each in lines]),
+        ("条款", [(each.part.chinese, each.label.chinese, each.value.chinese) for each in lines]),
+        ("Formal terms", [(each.part.english, each.term, each.formal) for each in lines]),
+    )
+    shown = [f"{title}\n{table(('', ''), _parted(rows))}" for title, rows in tables]
+    return "\n\n".join([f"hash {terms.hash.hex()}", *shown])
+
+
+def only_contract(file: Path, hint: str = "Compare files with one contract each") -> Filed:
+    """The contract of a file that has one."""
+    from p2pledger.primitives.errors import InvalidInput
+
+    found: list[Filed] = []
+    count = _for_each(file, found.append) + len(found)
+    if count != 1:
+        what = f"{file} holds {counted(count, 'contract')}"
+        raise InvalidInput(what, hint=hint, code="usage")
+    return found[0]
+
+
+def _parted(rows: Iterable[tuple[str, str, str]]) -> list[tuple[str, str]]:
+    """Labels and values; each part of a contract begins with its name."""
+    parted, last = [], ""
+    for part, label, value in rows:
+        if part != last:
+            parted += [("", ""), (part, "")]
+            last = part
+        parted.append((label, value))
+    return parted
+
+
+def _plain(event: Event, is_right: bool) -> dict[str, Any]:
+    """An event with the names of the standard. ``is_right``: of a contract that is exercised."""
+    from p2pledger.contracts.decimals import ONE
+    from p2pledger.contracts.moments import moment_text
+
+    def number(value: int) -> int | float:
+        whole, fraction = divmod(value, ONE)
+        return value / ONE if fraction else whole  # the nearest float there is, on every machine
+
+    told: dict[str, Any] = {
+        "eventDate": moment_text(event.time),
+        "eventType": event.type,
+        "payoff": number(event.payoff),
+        "currency": event.currency,
+        "notionalPrincipal": number(event.notional),
+    }
+    if not is_right:
+        return told | {"nominalInterestRate": number(event.rate), "accruedInterest": number(event.accrued)}
+    if event.exercised:
+        told["exerciseDate"] = moment_text(event.exercised)
+    return told | {"exerciseAmount": number(event.exercise_amount)}
+
+
+def print_flows(name: str, terms: Terms, events: Iterable[Event]) -> None:
+    """What happens when, as a table."""
+    from p2pledger.contracts.moments import moment_text
+    from p2pledger.contracts.sheets import amount_text
+    from p2pledger.contracts.words import CHOICES, EVENTS
+
+    rows = [
+        (
+            moment_text(event.time).removesuffix("T00:00:00").replace("T", " "),
+            EVENTS[event.type].english,
+            amount_text(event.payoff) if event.payoff else "",
+            event.currency,
+            amount_text(event.notional),
+        )
+        for event in events
+    ]
+    print(f"{name}: {CHOICES['contractType', terms.contractType].english}")
+    print(table(("day", "event", "amount", "", "left"), rows, right=("amount", "left")), end="\n\n")

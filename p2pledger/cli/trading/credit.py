@@ -1,0 +1,139 @@
+"""p2pledger credit: show limits and committed positions, and run pre-trade checks. ``p2pledger market`` sets them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, emit, listing, say
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+
+if TYPE_CHECKING:
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.credit import ChecksAnswer, LimitLine, Limits
+
+__all__ = ["app"]
+
+app = typer.Typer(
+    help="Credit lines, limits and committed positions.",
+    epilog="Change them with p2pledger market set-limit, end-limit, commit-units, reserve-units and release-units.",
+    no_args_is_help=True,
+)
+
+_ADVICE: Final = {
+    "ok": "This is advice. For a promise the venue reserves the units: p2pledger market reserve-units",
+    "holding": "The account has too few free units and no credit line: p2pledger market set-limit",
+    "commitment": "Too little is left of what is set aside for the venue: p2pledger market commit-units",
+    "credit_line": "Too little is left of the credit line. Settlement frees it, or the broker raises it",
+    "venue_limit": "Too little is left of the venue's limit. Settlement frees it, or the venue raises it",
+    "restricted": "An order reaches the account or the asset, the member is expelled, or the asset cannot be traded",
+    "not_authorised": "The account has not authorised the venue: p2pledger market authorise-venue or commit-units",
+    "venue_off": "The depository has not switched the venue on for this asset: p2pledger market set-venue",
+    "unknown": "The account or the asset does not exist",
+}
+
+
+@app.command()
+@command
+def show(
+    who: Annotated[str, typer.Argument(metavar="[WHO]", help="A party or an account; everybody if not given.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List the limits and committed positions that a party has or has granted, and how much of them is used.
+
+    \b
+    Example: p2pledger credit show broker-1
+    """
+    from dataclasses import replace
+
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    async def ask(client: Questions, names: Names) -> Viewed[Limits]:
+        party = account_named_by(names, who) if who else b""
+        page = await client.limits(party)
+        found = list(page.statement.lines)
+        while page.statement.next:
+            page = await client.limits(party, after=page.statement.next)
+            found += page.statement.lines
+        return replace(page, statement=replace(page.statement, lines=tuple(found)))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("credit.show", answer)
+        return
+
+    def figure(name: str) -> tuple[str, Callable[[LimitLine], str]]:
+        return f">{name}", lambda line: amount_text(getattr(line, name), line.decimals)
+
+    lines = answer.statement.lines
+    if lines:
+        print(
+            listing(
+                lines,
+                ("kind", lambda line: line.kind),
+                ("account", lambda line: who_text(names, line.account)),
+                ("with", lambda line: who_text(names, line.grantor)),
+                ("asset", lambda line: asset_text(line.asset)),
+                *map(figure, ("limit", "used", "available", "reserved", "peak", "freed")),
+                ("ends", lambda line: time_text(line.ends_ms) if line.is_active else "ended"),
+            )
+        )
+    say(f"{counted(len(lines), 'limit')} at height {answer.height}")
+
+
+@app.command()
+@command
+def check(
+    who: WhoArgument,
+    asset: Annotated[str, typer.Argument(metavar="ASSET", help="What it would give: the security, or the money.")],
+    amount: Annotated[str, typer.Argument(metavar="AMOUNT", help="In units of the asset.")],
+    venue: Annotated[str, typer.Option("--venue", metavar="NAME", help="Where it would trade.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """Check before a trade whether an account can give an amount at a venue. Exit code 1 if it cannot.
+
+    \b
+    Example: p2pledger credit check broker-2 CNY@ICBC 10125.50 --venue VENUE-A
+    """
+    from p2pledger.cluster.remote import require_asset
+    from p2pledger.primitives.names import asset_id, asset_text
+    from p2pledger.primitives.responses.credit import CheckVerdict
+    from p2pledger.primitives.text.amounts import amount_text, units_of
+
+    named = asset_id(asset)
+
+    async def ask(client: Questions, names: Names) -> ChecksAnswer:
+        units = units_of(amount, require_asset(names.decimals, named), asset)
+        account = account_named_by(names, who)
+        return await client.check_trades(account_named_by(names, venue), [account], [named], [units])
+
+    answer, names = read_view(directory, node, ask, reader)
+    verdict, available, decimals = (
+        CheckVerdict(answer.verdicts[0]).name.lower(),
+        answer.available[0],
+        names.decimals[named],
+    )
+    if as_json:
+        emit(
+            "p2pledger.credit.check/1",
+            {"height": answer.height, "verdict": verdict, "available": available, "decimals": decimals},
+        )
+    else:
+        told = "ok" if verdict == "ok" else f"no ({verdict})"
+        print(f"{told}: {amount_text(available, decimals)} {asset_text(named)} available at height {answer.height}")
+        say(_ADVICE[verdict])
+    if verdict != "ok":
+        raise SystemExit(1)

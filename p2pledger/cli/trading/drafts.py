@@ -1,0 +1,186 @@
+"""p2pledger draft: collect signatures for a transaction, in a file or on the ledger (``posted_drafts.py``)."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.shared.draft_output import DraftOption, tell_draft
+from p2pledger.cli.shared.sending import TimeoutOption, ended
+from p2pledger.cli.trading import posted_drafts
+
+if TYPE_CHECKING:
+    from p2pledger.api.drafts import Draft
+    from p2pledger.cli.shared.sending import Ending
+    from p2pledger.primitives.notation.operations import Names
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Let others sign a transaction, too.", no_args_is_help=True)
+
+FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The draft.")]
+DraftArgument = Annotated[Path, typer.Argument(metavar="FILE", help="A draft's file, or its ID on the ledger.")]
+
+app.command()(posted_drafts.post)
+app.command("list")(posted_drafts.listed)
+app.command()(posted_drafts.decline)
+
+
+@app.command()
+@command
+def show(
+    file: DraftArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Tell what a draft says, who has signed it, and who is missing.
+
+    \b
+    Example: p2pledger draft show trade.draft
+    """
+    if identifier := posted_drafts.identifier_in(file):
+        posted_drafts.show_posted(identifier, directory, node, as_json)
+    else:
+        tell_draft(_known(file, directory, node), file, as_json=as_json)
+
+
+@app.command()
+@command
+def sign(
+    file: DraftArgument,
+    who: Annotated[
+        list[str] | None, typer.Argument(metavar="WHO", help="Members who sign; their keys are in the directory.")
+    ] = None,
+    key: posted_drafts.KeyOption = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    timeout: TimeoutOption = 60.0,
+    to_file: DraftOption = None,
+) -> None:
+    """Sign a draft, in its file or on the ledger. On the ledger the last signature executes it.
+
+    \b
+    Examples: p2pledger draft sign trade.draft broker-2
+              p2pledger draft sign trade.draft --key broker-2.json
+              p2pledger draft sign ID broker-2
+    """
+    from p2pledger.api.drafts import require_shown
+    from p2pledger.cluster.keyfiles import KeyFile
+    from p2pledger.primitives.errors import InvalidInput
+
+    if identifier := posted_drafts.identifier_in(file):
+        posted_drafts.sign_posted(identifier, who or (), key, directory, node, timeout, as_json, to_file)
+        return
+    if to_file:
+        raise InvalidInput("--draft is for drafts on the ledger", hint="A file is signed in place", code="usage")
+    draft = _known(file, directory, node)
+    require_shown(draft)
+    files = [*(directory / "keys" / f"{name}.json" for name in who or ()), *(key or ())]
+    if not files:
+        missing = ", ".join(draft.missing) or "nobody"
+        hint = "Name a member, or a key file with --key"
+        raise InvalidInput("it is not clear who signs", why=f"missing: {missing}", hint=hint, code="usage")
+    draft.sign(*[KeyFile.load(each).keypair for each in files]).save(file)
+    tell_draft(draft, file, as_json=as_json)
+
+
+@app.command()
+@command
+def merge(
+    file: FileArgument,
+    others: Annotated[list[Path], typer.Argument(metavar="OTHER", help="Copies that others have signed.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Put the signatures of copies into one file.
+
+    \b
+    Example: p2pledger draft merge trade.draft from-broker-2.draft
+    """
+    from p2pledger.api.drafts import Draft
+
+    draft = _known(file, directory, node)
+    for other in others:
+        draft.merge(Draft.load(other))
+    draft.save(file)
+    tell_draft(draft, file, as_json=as_json)
+
+
+@app.command()
+@command
+def send(
+    file: FileArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Send a draft that all have signed, and wait until it is final. Sending it again does no harm.
+
+    \b
+    Example: p2pledger draft send trade.draft
+    """
+    import trio
+
+    from p2pledger.api.drafts import Draft
+    from p2pledger.cluster.remote import Remote
+
+    remote = Remote(directory)
+    draft = Draft.load(file, _names_of_members(directory)).check(remote.consortium.genesis.network_id)
+
+    async def run() -> Ending:
+        async with remote.connect(node=node) as client:
+            return await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=timeout)
+
+    ending = trio.run(run)
+    if as_json:
+        emit("p2pledger.tx/1", {**ending.values, "operation": ending.refused_at})
+    else:
+        ending.tell()
+    if ending.code:
+        raise SystemExit(1)
+
+
+def _known(file: Path, directory: Path, node: str) -> Draft:
+    """A draft with what its network says of it, where a node answers. InvalidInput if that is another network."""
+    import trio
+
+    from p2pledger.api.drafts import Draft
+    from p2pledger.cli.shared.names import known_names
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.errors import P2PLedgerError
+
+    draft = Draft.load(file, _names_of_members(directory))
+
+    async def ask(remote: Remote) -> tuple[Names, int]:
+        async with remote.connect(node=node) as client:
+            return await known_names(client, remote), (await client.status()).final_height
+
+    try:
+        remote = Remote(directory)
+        draft.names, height = trio.run(ask, remote)
+    except P2PLedgerError as error:
+        if node:
+            raise
+        say(f"no ledger was asked, so amounts are smallest units: {error.what}")
+        return draft
+    return draft.check(remote.consortium.genesis.network_id, height)
+
+
+def _names_of_members(directory: Path) -> Names:
+    """Those that the genesis gives, where it lies here."""
+    from p2pledger.cluster.consortium import load_genesis
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.notation.operations import Names
+
+    try:
+        return Names({member.name: member.account for member in load_genesis(directory).members})
+    except InvalidInput:
+        return Names()

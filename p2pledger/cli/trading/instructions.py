@@ -1,0 +1,249 @@
+"""p2pledger instruction: list and show settlement instructions, and preview their settlement."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import count
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.api.references import instruction_named
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, emit, lacks_text, listing, missing_text, say, say_refusal, table
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import (
+    AtOption,
+    LookOption,
+    day_text,
+    emit_statement,
+    plain_of,
+    read_view,
+    reference_of,
+    time_text,
+    who_text,
+)
+
+if TYPE_CHECKING:
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.views import (
+        Forecast,
+        InstructionLine,
+        InstructionReasons,
+        ReasonLine,
+        ReasonList,
+        ShortLine,
+    )
+
+__all__ = ["instruction_app", "instruction_table"]
+
+instruction_app = typer.Typer(help="Settlement instructions.", no_args_is_help=True)
+
+InstructionArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="INSTRUCTION", help="Its reference; or its identifier, of which the first digits are enough."
+    ),
+]
+ByOption = Annotated[str, typer.Option("--by", metavar="WHO", help="Only what this party has instructed.")]
+
+
+def instruction_table(names: Names, lines: Sequence[ReasonLine]) -> str:
+    """Instructions: where each stands, and why."""
+    return listing(
+        lines,
+        ("instruction", lambda each: each.line.id.hex()[:16]),
+        ("by", lambda each: who_text(names, each.line.by)),
+        ("counterparty", lambda each: who_text(names, each.line.counterparty)),
+        ("reference", lambda each: each.line.reference),
+        ("settles", lambda each: day_text(each.line.settle_day)),
+        ("status", lambda each: status_text(each.line)),
+        ("why", lambda each: reason_text(each.line.code, each.why)),
+    )
+
+
+def status_text(line: InstructionLine) -> str:
+    """The one of its three statuses that says where it stands."""
+    if line.processing != "accepted":
+        return "lacks legs" if line.processing == "pending" else line.processing
+    return line.matching if line.settlement == "pending" else line.settlement
+
+
+def reason_text(code: str, why: str) -> str:
+    """Such as ``DMON: the amounts differ, 10,125.50 against 10,152.50``; empty where nothing is to be said."""
+    return ": ".join(filter(None, (code, why)))
+
+
+@instruction_app.command("show")
+@command
+def instruction_show(
+    identifier: InstructionArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    by: ByOption = "",
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show an instruction: where it stands and why, its moments, who has agreed, its legs.
+
+    \b
+    Example: p2pledger instruction show T-1 --by broker-1
+    """
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    async def ask(client: Questions, names: Names) -> Viewed[InstructionReasons]:
+        maker = account_named_by(names, by) if by else b""
+        return await client.instruction_reasons(await instruction_named(client, names, identifier, by=maker))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    reasons = answer.statement
+    found, line = reasons.told, reasons.told.line
+    if as_json:
+        more = {"why": reasons.why, "sides": plain_of(reasons.sides), "short": plain_of(reasons.short)}
+        emit_statement("instruction.show", answer, found, **more)
+        return
+    print(f"instruction  {line.id.hex()}")
+    if line.reference:
+        print(f"reference    {line.reference}")
+    with_whom = who_text(names, line.counterparty) or "all"
+    print(f"by           {who_text(names, line.by)} ({found.origin}), with {with_whom}")
+    print(f"processing   {line.processing}")
+    print(f"matching     {line.matching}{f' with {found.pair.hex()[:16]}' if found.pair else ''}")
+    print(f"settlement   {line.settlement}")
+    if why := reason_text(line.code, reasons.why):
+        print(f"why          {why}")
+    days = f"traded {day_text(found.trade_day)}, settles {day_text(line.settle_day)}"
+    print(f"days         {days} {found.calendar}".rstrip())
+    for moment in found.moments:
+        told = f"height {moment.height}, {time_text(moment.time_ms)}" if moment.height else "not yet"
+        print(f"{moment.name:<12} {told}")
+    if line.due_ms:
+        print(f"next         {time_text(line.due_ms)}")
+    for order in found.stopped_by:
+        print(f"under        order {order.hex()}")
+    print(f"legs digest  {found.digest.hex()} ({len(found.legs):,} of {found.legs_wanted:,} legs)")
+    print()
+    codes = {side.account: side.code for side in reasons.sides}
+    short = {each.account: each for each in reasons.short}
+    print(
+        listing(
+            found.participants,
+            ("participant", lambda each: each.name or each.account.hex()[:16]),
+            ("", lambda each: "affirmed" if each.affirmed else "not affirmed"),
+            ("its code", lambda each: codes.get(each.account, "")),
+            ("", lambda each: "holds it" if each.holds else ""),
+            ("", lambda each: "wants to cancel" if each.wants_to_cancel else ""),
+            ("", lambda each: missing_text(short[each.account]) if each.account in short else ""),
+        )
+    )
+    print()
+    number = count()
+    print(
+        listing(
+            found.legs,
+            (">leg", lambda leg: next(number)),
+            ("from", lambda leg: who_text(names, leg.giver)),
+            ("to", lambda leg: who_text(names, leg.taker)),
+            ("asset", lambda leg: asset_text(leg.asset)),
+            (">amount", lambda leg: amount_text(leg.amount, leg.decimals)),
+        )
+    )
+
+
+@instruction_app.command("simulate")
+@command
+def instruction_simulate(
+    identifier: InstructionArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    by: ByOption = "",
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Say what settling an instruction at its time would give. Exit code 1 if it would be refused.
+
+    Of a locked one this is what it will give, whatever lies between, save an order of authority.
+
+    \b
+    Example: p2pledger instruction simulate T-1 --by broker-1
+    """
+    from p2pledger.primitives.reasons import Reason, rule_named
+
+    short: list[ShortLine] = []
+
+    async def ask(client: Questions, names: Names) -> Viewed[Forecast]:
+        maker = account_named_by(names, by) if by else b""
+        wanted = await instruction_named(client, names, identifier, by=maker)
+        said = await client.forecast(wanted)
+        if said.statement.code == Reason.INSUFFICIENT_FREE:
+            short.extend((await client.instruction_reasons(wanted)).statement.short)
+        return said
+
+    answer, _ = read_view(directory, node, ask, reader, at=at)
+    found = answer.statement
+    if as_json:
+        emit_statement("instruction.simulate", answer, short=plain_of(tuple(short)))
+    else:
+        sure = "will" if found.is_locked else "would, as things are now,"
+        end = "settle" if found.code == 0 else f"be refused: {Reason(found.code).title}"
+        print(f"it {sure} {end} at {time_text(found.time_ms)}")
+        if found.code:
+            say_refusal(found.code, rule_named(found.code, found.rule, "settle"), "settle", map(lacks_text, short))
+    if found.code:
+        raise SystemExit(1)
+
+
+@instruction_app.command("list")
+@command
+def instruction_list(
+    who: Annotated[str, typer.Option("--party", metavar="WHO", help="Only those in which it takes part.")] = "",
+    after: Annotated[str, typer.Option("--after", metavar="ID", help="Go on behind this one.")] = "",
+    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="At most so many.")] = 100,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    by: ByOption = "",
+    reference: Annotated[str, typer.Option("--reference", metavar="TEXT", help="Only those with this reference.")] = "",
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List instructions: where each stands, and why.
+
+    \b
+    Example: p2pledger instruction list --party broker-1
+    """
+    behind = reference_of("after", after) if after else b""
+
+    async def ask(client: Questions, names: Names) -> Viewed[ReasonList]:
+        party, maker = (account_named_by(names, each) if each else b"" for each in (who, by))
+        return await client.instruction_list(party, by=maker, reference=reference, after=behind, limit=limit)
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    found = answer.statement
+    if as_json:
+        lines = [{**plain_of(each.line), "why": each.why} for each in found.lines]
+        emit_statement("instruction.list", answer, lines=lines)
+        return
+    print(instruction_table(names, found.lines))
+    if found.next:
+        say(f"more: --after {found.next.hex()}")
+
+
+@instruction_app.command("codes")
+@command
+def instruction_codes(as_json: JsonOption = False) -> None:
+    """Print the ISO 20022 reason codes that instructions have, and what each means to who reads it.
+
+    \b
+    Example: p2pledger instruction codes
+    """
+    from p2pledger.ledger.market.features.settlement.reasons import MEANINGS
+
+    if as_json:
+        emit("p2pledger.instruction.codes/1", {"codes": dict(MEANINGS)})
+    else:
+        print(table(("code", "meaning"), MEANINGS.items()))

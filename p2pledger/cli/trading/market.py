@@ -1,0 +1,259 @@
+"""p2pledger market: one command for each ledger operation, generated from its schema.
+
+The fields of an operation are the options, parsed by ``notation/operations.py``, and its docstring is the help. A node
+reports the required signers from the operation's rule; the keys come from the cluster's directory. A new operation
+therefore needs no code here.
+
+Commands are generated on lookup, so that ``p2pledger --help`` does not load the operations.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+from typer.core import TyperGroup
+
+from p2pledger.api.references import INSTRUCTION, instruction_meant
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
+from p2pledger.cli.shared.names import account_named_by, known_names, members_of
+from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, finish
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from p2pledger.api.client import Client
+    from p2pledger.api.drafts import Draft
+    from p2pledger.cli.shared.sending import Ending
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.keys import Keypair
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["app", "known_names", "object_of", "send_operation"]
+
+_FIELD: Final = "field_"
+"""Beginning of the name of a parameter that is a field, so that none clashes with an option of every command."""
+
+ZoneOption: Final = typer.Option(
+    "--zone",
+    help="A place such as Europe/Berlin, for --utc-offset and --offset-changes: its summer time is written into the "
+    "calendar, day by day, for as long as there is room.",
+)
+
+SignOption = Annotated[
+    list[str] | None,
+    typer.Option("--sign", metavar="NAME", help="Who signs, again for each; whoever has to, if not given."),
+]
+
+
+class MarketCommands(TyperGroup):
+    """A command for each operation."""
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        from p2pledger.primitives.notation.operations import NAMES
+
+        return [name.replace("_", "-") for name in NAMES]
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        from p2pledger.primitives.notation.operations import NAMES
+
+        kind = NAMES.get(cmd_name.replace("-", "_"))
+        return None if kind is None else _command_of(cmd_name, kind)
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        from difflib import get_close_matches
+
+        known = self.list_commands(ctx)
+        if args and not args[0].startswith("-") and args[0].replace("_", "-") not in known:
+            near = get_close_matches(args[0], known, n=1)
+            ctx.fail(f"No such command '{args[0]}'." + (f" Did you mean '{near[0]}'?" if near else ""))
+        return super().resolve_command(ctx, args)
+
+
+app = typer.Typer(
+    cls=MarketCommands,
+    help="Every operation of the ledger, with its fields as options.",
+    no_args_is_help=True,
+    epilog=(
+        "Amounts are decimal numbers of the asset beside them, lists are parted by commas (of records: semicolons), "
+        "days are 2026-03-02, times ISO 8601 with their offset. docs/reference/operations.md says who may do what."
+    ),
+)
+
+
+@app.callback()
+def market() -> None:
+    """Every operation of the ledger, with its fields as options."""
+
+
+def _command_of(name: str, kind: type[Operation]) -> Any:
+    """The command of one operation: a function with its fields in its signature, as typer wants it.
+
+    A calendar may name its zone instead of its offsets from UTC, which are looked up here.
+    """
+    from p2pledger.api.zones import ZONED
+    from p2pledger.primitives.notation.operations import expected, may_be_left_out
+
+    @command
+    def run(**given: Any) -> None:
+        texts = {key.removeprefix(_FIELD): value for key, value in given.items() if key.startswith(_FIELD)}
+        rest = {key: value for key, value in given.items() if not key.startswith(_FIELD)}
+        send_operation(name, {key: value for key, value in texts.items() if value is not None}, **rest)
+
+    parameters = []
+    has_zone = name.replace("-", "_") == ZONED
+    if has_zone:
+        asked = Annotated[str | None, ZoneOption]
+        named = inspect.Parameter(_FIELD + "zone", inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
+        parameters.append(named)
+    for item in kind.form:
+        may_lack = may_be_left_out(kind, item) or (has_zone and item.name == "utc_offset")
+        takes = "an instruction's reference, or its identifier" if item.name == INSTRUCTION else expected(item)
+        option = typer.Option(f"--{item.name.replace('_', '-')}", help=f"{takes[0].upper()}{takes[1:]}.")
+        parameters.append(
+            inspect.Parameter(
+                _FIELD + item.name,
+                inspect.Parameter.KEYWORD_ONLY,
+                default=None if may_lack else inspect.Parameter.empty,
+                annotation=Annotated[str | None if may_lack else str, option],
+            )
+        )
+    common: tuple[tuple[str, Any, Any], ...] = (
+        ("sign", SignOption, None),
+        ("directory", DirectoryOption, DEFAULT_DIRECTORY),
+        ("node", NodeOption, ""),
+        ("simulate", SimulateOption, False),
+        ("timeout", TimeoutOption, 60.0),
+        ("max_fee", MaxFeeOption, None),
+        ("as_json", JsonOption, False),
+        ("draft", DraftOption, None),
+    )
+    for parameter, annotation, default in common:
+        parameters.append(
+            inspect.Parameter(parameter, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
+        )
+    # Required ones first, as Python wants them; typer shows them in this order.
+    parameters.sort(key=lambda item: item.default is not inspect.Parameter.empty)
+    run.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
+    run.__annotations__ = {item.name: item.annotation for item in parameters}
+    single = typer.Typer(add_completion=False, rich_markup_mode=None)
+    single.command(name, help=inspect.cleandoc(kind.__doc__ or ""))(run)
+    return typer.main.get_command(single)
+
+
+def send_operation(
+    name: str,
+    texts: Mapping[str, str],
+    sign: Sequence[str] | None,
+    directory: Path,
+    node: str,
+    simulate: bool,
+    timeout: float,
+    max_fee: int | None,
+    as_json: bool,
+    draft: Path | None,
+) -> None:
+    """Makes the operation, signs it for whoever has to, sends it and tells its end; or leaves it in a draft."""
+    import os
+    import time
+
+    import trio
+
+    from p2pledger.api.zones import with_offsets
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.notation.operations import operation_of
+
+    texts, zone = with_offsets(name, texts, time.time_ns() // 1_000_000)
+    if zone:
+        say(zone)
+    remote = Remote(directory)
+    asker = remote.if_here(sign[0]) if sign and sign[0] in members_of(remote) else ""
+
+    async def asked_for(client: Client) -> tuple[Operation, Names]:
+        names = await known_names(client, remote, name, texts)
+        given = {**texts}
+        if INSTRUCTION in given:
+            given[INSTRUCTION] = (await instruction_meant(client, names, name, given)).hex()
+        return operation_of(name, given, names, os.urandom(16)), names
+
+    if draft is not None:
+
+        async def leave(path: Path) -> Draft:
+            async with remote.connect(asker, node) as client:
+                operation, names = await asked_for(client)
+                payer = account_named_by(names, sign[0]) if sign else b""
+                return await write_draft(client, [operation], names, path, payer, max_fee)
+
+        tell_draft(trio.run(leave, draft), draft, as_json=as_json)
+        return
+
+    async def run() -> tuple[Operation, Ending, str]:
+        async with remote.connect(asker, node) as client:
+            operation, names = await asked_for(client)
+            payer, keypairs = await _signing(client, remote, operation, names, sign)
+            transaction = await client.draft((operation,), payer, max_fee=max_fee)
+            ending = await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout)
+            return operation, ending, await _break_after(client, operation, ending)
+
+    operation, ending, found = trio.run(run)
+    called, made = name.replace("-", "_"), object_of(operation)
+    if as_json:
+        emit("p2pledger.market/1", {"operation": called, "object": made, **ending.values})
+    else:
+        ending.tell(operation=called, made=made)
+        if found:
+            say(found)
+    if ending.code != 0:
+        raise SystemExit(1)
+
+
+async def _break_after(client: Client, operation: Operation, ending: Ending) -> str:
+    """What a reconciliation has shown, if the totals do not agree: its receipt says no more than that it was noted."""
+    from p2pledger.cli.trading.tasks import break_table
+    from p2pledger.primitives.market.links import Reconcile
+
+    if not isinstance(operation, Reconcile) or ending.code or ending.is_simulated:
+        return ""
+    lines = (await client.breaks(operation.asset)).statement.lines
+    return f"the totals do not agree:\n{break_table(lines)}" if lines else ""
+
+
+def object_of(operation: Operation) -> str:
+    """The identifier of what an operation makes, in hexadecimal; empty where it makes nothing that has one."""
+    from p2pledger.primitives.chain.transactions import Open
+    from p2pledger.primitives.names import account_opened
+
+    if isinstance(operation, Open):
+        return account_opened(operation.opener, operation.salt, operation.policy.values()).hex()
+    made = getattr(operation, "id", b"")
+    return made.hex() if isinstance(made, bytes) else ""
+
+
+async def _signing(
+    client: Client, remote: Remote, operation: Operation, names: Names, sign: Sequence[str] | None
+) -> tuple[bytes, list[Keypair]]:
+    """Who pays, and the keys that sign: those named, or of all accounts that have to, as far as they are here."""
+    from p2pledger.api.ledger import signed_by
+    from p2pledger.primitives.errors import InvalidInput
+
+    keys = remote.consortium.member_keys
+    if sign:
+        return names.accounts.get(sign[0], b"") or remote.consortium.account(sign[0]), [
+            remote.consortium.keypair(name) for name in sign
+        ]
+    try:
+        return await signed_by(client, (operation,), keys.values(), names)
+    except InvalidInput as error:
+        if error.code == "no_key":
+            error.where, error.hint = (
+                str(remote.directory / "keys"),
+                "Put its key file there, or leave it a draft to sign with --draft FILE",
+            )
+        elif error.code == "no_signers":
+            error.hint += ", or name who signs with --sign"
+        raise

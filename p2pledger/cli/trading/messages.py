@@ -1,0 +1,396 @@
+"""p2pledger message: import ISO 20022 instructions, write advices and statements, and manage the exceptions queue."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, emit, say
+from p2pledger.cli.shared.names import account_named_by, known_names
+from p2pledger.cli.shared.report_options import CsvOption, one_format, plain, print_lines
+from p2pledger.cli.shared.views import AtOption, WhoArgument, asked_at
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.display import visible
+
+if TYPE_CHECKING:
+    from p2pledger.api.client import Client
+    from p2pledger.iso20022.answering import Answers
+    from p2pledger.iso20022.entering import Processed
+    from p2pledger.iso20022.inbox import Inbox, Message
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Take and give ISO 20022 messages.", no_args_is_help=True)
+out_app = typer.Typer(help="Write advices, confirmations and statements.", no_args_is_help=True)
+app.add_typer(out_app, name="out")
+
+MemberOption = Annotated[
+    str, typer.Option("--as", metavar="NAME", help="Act as this member: with its key alone, on its messages alone.")
+]
+ForOption = Annotated[str, typer.Option("--for", metavar="WHO", help="The side that gets it; else who instructed.")]
+OutOption = Annotated[Path | None, typer.Option("--out", help="The file to write; stdout if not given.")]
+InstructionArgument = Annotated[str, typer.Argument(help="A TxId, a reference, or the first digits of an identifier.")]
+NumberArgument = Annotated[int, typer.Argument(help="The message's number in the queue.")]
+
+
+@dataclass(frozen=True, slots=True)
+class _Mailbox:
+    """The inbox as a member sees it, or as the operator does (no member)."""
+
+    inbox: Inbox
+    member: str
+    account: bytes
+
+    def may_see(self, message: Message) -> bool:
+        return self.account in (b"", message.account)
+
+    def get(self, number: int) -> Message:
+        message = self.inbox.get(number)
+        if not self.may_see(message):
+            raise InvalidInput(f"message {number} is not one of {self.member}", code="not_entitled")
+        return message
+
+
+@contextmanager
+def _mailbox(directory: Path, member: str) -> Iterator[_Mailbox]:
+    from p2pledger.cluster.consortium import Consortium
+    from p2pledger.iso20022.inbox import Inbox
+    from p2pledger.primitives.names import as_known
+
+    consortium = Consortium.load(directory)
+    member, account = as_known(member, consortium.member_keys), consortium.account(member) if member else b""
+    with closing(Inbox(directory, consortium.genesis.network_id)) as inbox:
+        yield _Mailbox(inbox, member, account)
+
+
+@app.command("in")
+@command
+def take(
+    paths: Annotated[
+        list[Path], typer.Argument(metavar="FILE...", help="Files, folders of .xml files, or - for stdin.")
+    ],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    member: MemberOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Check sese.023 instructions and enter them.
+
+    A message enters once, however often it comes. What does not fit goes to the exceptions queue: exit code 1.
+
+    \b
+    Example: p2pledger message in sell.xml --as broker-1
+    """
+    from p2pledger.iso20022.inbox import MOST_BYTES
+    from p2pledger.iso20022.schemas import require_packages
+
+    require_packages()
+    files = []
+    for path in paths:
+        if str(path) != "-" and not path.exists():
+            raise InvalidInput(f"there is no file {path}", hint="Nothing was entered", code="no_file")
+        files += sorted(filter(Path.is_file, path.glob("*.[xX][mM][lL]"))) if path.is_dir() else [path]
+    with _mailbox(directory, member) as box:
+        numbers = []
+        for path in files:
+            with sys.stdin.buffer if str(path) == "-" else path.open("rb") as file:
+                body, source = file.read(MOST_BYTES + 1), os.fsencode(path.name).decode(errors="replace")
+            numbers.append(box.inbox.receive(body, source, box.member, box.account).number)
+        _process(box, numbers, directory, node, as_json)
+
+
+def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, as_json: bool) -> None:
+    import trio
+
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.iso20022.entering import Gateway
+    from p2pledger.iso20022.settings import Settings
+
+    done: list[Processed] = []
+
+    async def run() -> None:
+        settings, remote = Settings.load(directory), Remote(directory)
+        keys = {name: key for name, key in remote.consortium.member_keys.items() if box.member in ("", name)}
+        async with remote.connect(box.member, node) as client:
+            gateway = await Gateway.open(client, box.inbox, settings, keys)
+            for number in numbers:
+                done.append(await gateway.process(number))
+                if not as_json:
+                    print(_outcome_text(done[-1]), flush=True)
+
+    try:
+        trio.run(run)
+    finally:
+        if left := len(numbers) - len(done):
+            say(f"{counted(left, 'message')} kept but not processed; go on with: p2pledger message retry --all")
+    if as_json:
+        emit("p2pledger.message.in/1", {"lines": [{"outcome": each.outcome, **plain(each.message)} for each in done]})
+    if not numbers:
+        say("there is no message to process")
+    if queued := sum(each.outcome == "queued" for each in done):
+        say(f"{counted(queued, 'message')} in the exceptions queue: p2pledger message queue")
+        raise SystemExit(1)
+
+
+def _outcome_text(done: Processed) -> str:
+    message = done.message
+    name, instruction = message.tx_id or message.source, f"instruction {message.instruction.hex()[:16]}"
+    if done.outcome == "queued":
+        return visible(f"{name}: queued as number {message.number}, {message.code}: {message.reason}")
+    return visible(
+        f"{name}: {'entered' if done.outcome == 'entered' else 'duplicate, entered before'} as {instruction}"
+    )
+
+
+@app.command()
+@command
+def queue(
+    with_closed: Annotated[
+        bool, typer.Option("--all", help="Also what entered, or was dismissed or replaced.")
+    ] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    member: MemberOption = "",
+    as_json: JsonOption = False,
+    as_csv: CsvOption = False,
+) -> None:
+    """List the messages that have not entered, and why.
+
+    \b
+    Example: p2pledger message queue --all
+    """
+    from p2pledger.iso20022.inbox import Message
+
+    hidden = (
+        "sender",
+        "account",
+        "attempts",
+        "changed_ms",
+        "instruction",
+        *(() if with_closed else ("status", "note")),
+    )
+    with _mailbox(directory, member) as box:
+        lines = filter(box.may_see, box.inbox.messages(with_closed=with_closed))
+        print_lines(one_format(as_json, as_csv), "message.queue", {}, Message, lines, hidden)
+
+
+@app.command()
+@command
+def show(
+    number: NumberArgument,
+    out: OutOption = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    member: MemberOption = "",
+) -> None:
+    """Write a message as it came, to correct it.
+
+    \b
+    Example: p2pledger message show 3 --out sell.xml
+    """
+    with _mailbox(directory, member) as box:
+        _write(box.inbox.body(box.get(number).number), out)
+
+
+@app.command()
+@command
+def retry(
+    numbers: Annotated[list[int] | None, typer.Argument(help="Numbers in the queue.")] = None,
+    everything: Annotated[bool, typer.Option("--all", help="All open messages.")] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    member: MemberOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Try queued messages again.
+
+    \b
+    Example: p2pledger message retry 3 4
+    """
+    if bool(numbers) == everything:
+        raise InvalidInput("it is not clear what to retry", hint="Give numbers, or --all", code="usage")
+    with _mailbox(directory, member) as box:
+        chosen = list(map(box.get, numbers) if numbers else filter(box.may_see, box.inbox.messages()))
+        for message in chosen:
+            if message.status not in ("open", "entered"):
+                hint = "To enter it all the same, send it again with 'p2pledger message in'"
+                raise InvalidInput(f"message {message.number} was {message.status}", hint=hint, code="not_open")
+        _process(box, [message.number for message in chosen], directory, node, as_json)
+
+
+@app.command()
+@command
+def dismiss(
+    numbers: Annotated[list[int], typer.Argument(help="Numbers in the queue.")],
+    note: Annotated[str, typer.Option("--note", help="Why; it is kept with the message.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    member: MemberOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Take messages out of the queue, and keep them.
+
+    \b
+    Example: p2pledger message dismiss 3 --note 'sent in error'
+    """
+    done = []
+    with _mailbox(directory, member) as box:
+        for message in [box.get(number) for number in dict.fromkeys(numbers)]:
+            done.append(plain(box.inbox.dismiss(message.number, note)))
+            say(f"message {message.number} is dismissed")
+    if as_json:
+        emit("p2pledger.message.dismiss/1", {"lines": done})
+
+
+@app.command("example")
+@command
+def write_example(
+    receive: Annotated[bool, typer.Option("--receive", help="The buyer's side instead of the seller's.")] = False,
+    out: OutOption = None,
+) -> None:
+    """Write a sese.023 that a new cluster accepts today.
+
+    \b
+    Example: p2pledger message example --out sell.xml
+    """
+    from p2pledger.iso20022.example import example
+
+    _write(example(day_text(int(time.time()) // 86_400), delivers=not receive), out)
+
+
+def _write(data: bytes, out: Path | None) -> None:
+    from p2pledger.storage.files import write_durably
+
+    if out is not None:
+        if not out.parent.is_dir() or (out.exists() and not out.is_file()):
+            raise InvalidInput(f"{out} cannot be written", hint="Name a file in a folder that exists", code="no_file")
+        write_durably(out, data)
+    elif sys.stdout.isatty():  # A message from outside must not command a terminal.
+        print(*map(visible, data.decode(errors="replace").expandtabs().splitlines()), sep="\n")
+    else:
+        sys.stdout.buffer.write(data)
+        sys.stdout.buffer.flush()
+
+
+def _answer(
+    make: Callable[[Client, Answers, bytes], Awaitable[bytes]],
+    who: str,
+    directory: Path,
+    node: str,
+    member: str,
+    at: str,
+) -> bytes:
+    """What ``make`` writes for the account of ``who``, about the newest state or an earlier one."""
+    import trio
+
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.iso20022.answering import Answers
+    from p2pledger.iso20022.settings import Settings
+
+    async def run(box: _Mailbox) -> bytes:
+        settings, remote = Settings.load(directory), Remote(directory)
+        async with remote.connect(member, node) as client, asked_at(client, at) as asked:
+            names = await known_names(client, remote)
+            account = account_named_by(names, settings.accounts.get(who, who)) if who else b""
+            return await make(client, Answers(asked, box.inbox, settings, names, box.may_see), account)
+
+    with _mailbox(directory, member) as box:
+        return trio.run(run, box)
+
+
+@out_app.command()
+@command
+def status(
+    instruction: InstructionArgument,
+    who: ForOption = "",
+    out: OutOption = None,
+    at: AtOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    member: MemberOption = "",
+) -> None:
+    """Write a status advice (sese.024).
+
+    \b
+    Example: p2pledger message out status SELL-1
+    """
+    _write(_answer(lambda _, answers, side: answers.status(instruction, side), who, directory, node, member, at), out)
+
+
+@out_app.command("rejection")
+@command
+def write_rejection(
+    number: NumberArgument,
+    out: OutOption = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    member: MemberOption = "",
+) -> None:
+    """Write the sese.024 for a queued message.
+
+    \b
+    Example: p2pledger message out rejection 3
+    """
+    from p2pledger.iso20022.outgoing import rejection
+
+    with _mailbox(directory, member) as box:
+        message = box.get(number)
+    if message.instruction:
+        hint = f"Write its status: p2pledger message out status {message.instruction.hex()[:16]}"
+        raise InvalidInput(f"message {number} has entered", hint=hint, code="not_open")
+    _write(rejection(message), out)
+
+
+@out_app.command()
+@command
+def confirmation(
+    instruction: InstructionArgument,
+    part: Annotated[int, typer.Option("--part", min=0, help="Which part, from 1 on, if it settles in parts.")] = 0,
+    who: ForOption = "",
+    out: OutOption = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    member: MemberOption = "",
+) -> None:
+    """Write a settlement confirmation (sese.025).
+
+    \b
+    Example: p2pledger message out confirmation TRADE-1 --for broker-2
+    """
+    data = _answer(
+        lambda _, answers, side: answers.confirmation(instruction, side, part), who, directory, node, member, ""
+    )
+    _write(data, out)
+
+
+@out_app.command()
+@command
+def holdings(
+    who: WhoArgument,
+    out: OutOption = None,
+    at: AtOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    member: MemberOption = "",
+) -> None:
+    """Write a statement of holdings (semt.002).
+
+    \b
+    Example: p2pledger message out holdings broker-1 --at 2026-03-02
+    """
+    from p2pledger.iso20022.outgoing import Recipient, statement_of_holdings
+    from p2pledger.primitives.chain.blocks import Block
+
+    async def make(client: Client, answers: Answers, account: bytes) -> bytes:
+        held = await answers.client.positions(account)
+        time_ms = held.time_ms or Block.decode((await client.block(held.height)).block).header.time_ms
+        recipient = Recipient(account, answers.names, answers.settings)
+        return statement_of_holdings(held.statement, held.height, time_ms, recipient)
+
+    _write(_answer(make, who, directory, node, member, at), out)

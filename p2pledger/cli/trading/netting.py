@@ -1,0 +1,240 @@
+"""p2pledger netting: show a market's terms and members, the net positions and legs of cycles, and default losses."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+
+if TYPE_CHECKING:
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.netting import CycleLegs, CycleNets
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Netting: cycles, caps and cover, defaults.", no_args_is_help=True)
+
+_Paged = TypeVar("_Paged", "CycleNets", "CycleLegs")
+MarketArgument = Annotated[str, typer.Argument(metavar="MARKET", help="The name of its calendar.")]
+CycleOption = Annotated[int, typer.Option("--cycle", min=0, max=2**32 - 1, help="Its number; 0 is the newest.")]
+_MODES = {"gross": "gross", "cash": "securities at once and cash net", "both": "securities and cash net"}
+
+
+@app.command()
+@command
+def show(
+    market: MarketArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show the terms, members and cycles of a market.
+
+    \b
+    Example: p2pledger netting show XNET
+    """
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    answer, names = read_view(directory, node, lambda client, names: client.netting(market), reader, at=at)
+    if as_json:
+        emit_statement("netting", answer)
+        return
+    told = answer.statement
+    cover = [f"{asset_text(asset)} less {cut}" for asset, cut in zip(told.eligible, told.haircuts, strict=True)]
+    publishers = ", ".join(who_text(names, each) for each in told.publishers)
+    for title, text in (
+        ("settles", _MODES[told.mode]),
+        ("terms", f"version {told.terms}"),
+        ("closes at", ", ".join(f"{minute // 60:02}:{minute % 60:02}" for minute in told.times)),
+        ("operator", who_text(names, told.operator) + ", the central counterparty" * bool(told.central_counterparty)),
+        ("cover", ", ".join([asset_text(told.money), *cover]) if told.money else ""),
+        ("prices", publishers and f"of {publishers}, at most {counted(told.greatest_age, 'day')} old"),
+    ):
+        if text:
+            print(f"{title:<11}{text}")
+    if told.members:
+        members = listing(
+            told.members,
+            ("member", lambda line: who_text(names, line.account)),
+            (">cap", lambda line: amount_text(line.cap, told.decimals)),
+            (">cover", lambda line: amount_text(line.cover, told.decimals)),
+            (">owes", lambda line: amount_text(line.owes, told.decimals)),
+            ("", lambda line: "in default" if line.is_in_default else ""),
+        )
+        print(f"\n{members}")
+    if told.cycles:
+        cycles = listing(
+            told.cycles,
+            (">cycle", lambda line: str(line.number)),
+            ("phase", lambda line: line.phase.replace("_", " ")),
+            ("close", lambda line: time_text(line.closing_ms)),
+            (">entered", lambda line: f"{line.entered:,}"),
+            (">settled", lambda line: f"{line.settled:,}"),
+            (">removed", lambda line: f"{line.removed:,}"),
+            (">gridlocked", lambda line: f"{line.gridlocked:,}"),
+        )
+        print(f"\n{cycles}")
+    say(f"{told.market} at height {answer.height}")
+
+
+@app.command()
+@command
+def nets(
+    market: MarketArgument,
+    cycle: CycleOption = 0,
+    party: Annotated[str, typer.Option("--party", help="Only the nets of this party.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List gross and net of a cycle by asset and account.
+
+    Of an open cycle these are the amounts to fund before it closes.
+
+    \b
+    Example: p2pledger netting nets XNET --party broker-1
+    """
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    async def ask(client: Questions, names: Names) -> Viewed[CycleNets]:
+        who = account_named_by(names, party) if party else b""
+        return await _whole(cycle, lambda number, after: client.cycle_nets(market, number, party=who, after=after))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("cycle_nets", answer)
+        return
+    if lines := answer.statement.lines:
+        print(
+            listing(
+                lines,
+                ("asset", lambda line: asset_text(line.asset)),
+                ("account", lambda line: who_text(names, line.account)),
+                (">gives", lambda line: amount_text(line.gives, line.decimals)),
+                (">takes", lambda line: amount_text(line.takes, line.decimals)),
+                (">net", lambda line: "-" * (line.net < 0) + amount_text(abs(line.net), line.decimals)),
+                ("", lambda line: f"{amount_text(line.covered, line.decimals)} fell on cover" if line.covered else ""),
+            )
+        )
+    _sum_up(answer.statement)
+
+
+@app.command()
+@command
+def legs(
+    market: MarketArgument,
+    cycle: CycleOption = 0,
+    removed: Annotated[bool, typer.Option("--removed", help="Only those of removed instructions.")] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List the legs of a cycle, and who was short.
+
+    \b
+    Example: p2pledger netting legs XNET --cycle 1 --removed
+    """
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    async def ask(client: Questions, names: Names) -> Viewed[CycleLegs]:
+        return await _whole(
+            cycle, lambda number, after: client.cycle_legs(market, number, removed=removed, after=after)
+        )
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("cycle_legs", answer)
+        return
+    if lines := answer.statement.lines:
+        print(
+            listing(
+                lines,
+                ("instruction", lambda line: line.reference or line.instruction.hex()[:8]),
+                ("from", lambda line: who_text(names, line.giver)),
+                ("to", lambda line: who_text(names, line.taker)),
+                (">amount", lambda line: amount_text(line.amount, line.decimals)),
+                ("asset", lambda line: asset_text(line.asset)),
+                ("outcome", lambda line: line.outcome + f": {who_text(names, line.giver)} was short" * line.is_short),
+            )
+        )
+    _sum_up(answer.statement)
+
+
+@app.command()
+@command
+def losses(
+    market: MarketArgument,
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List the claims on a member, and what its cover paid.
+
+    \b
+    Example: p2pledger netting losses XNET broker-3
+    """
+    from p2pledger.primitives.text.amounts import amount_text
+
+    answer, names = read_view(
+        directory, node, lambda client, names: client.losses(market, account_named_by(names, who)), reader, at=at
+    )
+    if as_json:
+        emit_statement("losses", answer)
+        return
+    told = answer.statement
+    if told.lines:
+        print(
+            listing(
+                told.lines,
+                ("creditor", lambda line: who_text(names, line.creditor)),
+                (">claim", lambda line: amount_text(line.claim, told.decimals)),
+                (">from cover", lambda line: amount_text(line.recovered, told.decimals)),
+                (">loss", lambda line: amount_text(line.loss, told.decimals)),
+                (">owes the member", lambda line: amount_text(line.owes, told.decimals)),
+            )
+        )
+    if not told.declared_ms:
+        say(f"{who} is not in default at {told.market}")
+        return
+    closed_out = f"{counted(told.closed_out, 'trade')} closed out{'' if told.ended_ms else ' so far'}"
+    unpriced = f", {told.unpriced:,} without a published price and so without a claim" if told.unpriced else ""
+    say(f"{who} is in default since {time_text(told.declared_ms)}: {closed_out}{unpriced}")
+
+
+async def _whole(cycle: int, page: Callable[[int, bytes], Awaitable[Viewed[_Paged]]]) -> Viewed[_Paged]:
+    """All pages of one cycle as one statement."""
+    answer = await page(cycle, b"")
+    lines = list(answer.statement.lines)
+    while answer.statement.next:
+        answer = await page(answer.statement.cycle.number, answer.statement.next)
+        lines += answer.statement.lines
+    return replace(answer, statement=replace(answer.statement, lines=tuple(lines)))
+
+
+def _sum_up(told: CycleNets | CycleLegs) -> None:
+    cycle = told.cycle
+    about = f"cycle {cycle.number} of {told.market} is {cycle.phase.replace('_', ' ')}"
+    if cycle.phase == "open":
+        say(f"{about} until {time_text(cycle.closing_ms)}, with {counted(cycle.entered, 'instruction')}")
+    else:
+        say(f"{about}: {cycle.entered:,} entered, {cycle.settled:,} settled, {cycle.removed:,} removed")

@@ -1,0 +1,125 @@
+"""p2pledger penalties: show a market's penalty rates for settlement fails, and the penalties of a party."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, day_text, emit_statement, read_view, who_text
+
+if TYPE_CHECKING:
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.fails import FailRules, Penalties
+
+__all__ = ["app"]
+
+app = typer.Typer(help="Penalties for late trades.", no_args_is_help=True)
+
+
+@app.command("list")
+@command
+def listed(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List the penalties that a party pays and gets, day by day. A venue sees those on its trades.
+
+    \b
+    Example: p2pledger penalties list broker-1
+    """
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    async def ask(client: Questions, names: Names) -> Viewed[Penalties]:
+        party = account_named_by(names, who)
+        page = await client.penalties(party)
+        found = [*page.statement.lines]
+        while page.statement.next:
+            page = await client.penalties(party, after=page.statement.next)
+            found += page.statement.lines
+        found.sort(key=lambda line: (line.day, line.reference))
+        return replace(page, statement=replace(page.statement, lines=tuple(found)))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("penalties.list", answer)
+        return
+    lines, accounts = answer.statement.lines, set(answer.statement.accounts)
+    if lines:
+        print(
+            listing(
+                lines,
+                ("day", lambda line: day_text(line.day)),
+                ("trade", lambda line: line.reference or line.instruction.hex()[:16]),
+                ("from", lambda line: who_text(names, line.debtor)),
+                ("to", lambda line: who_text(names, line.creditor)),
+                (">late", lambda line: f"{amount_text(line.quantity, line.decimals)} {asset_text(line.asset)}"),
+                (">value", lambda line: amount_text(line.value, line.money_decimals) if line.value else ""),
+                (">rate", lambda line: line.rate if line.rate_days == 1 else f"{line.rate}/{line.rate_days}"),
+                (">penalty", lambda line: amount_text(line.amount, line.money_decimals) if line.value else ""),
+                ("", lambda line: asset_text(line.money)),
+                ("status", lambda line: line.status),
+            )
+        )
+    for money, decimals in sorted({(line.money, line.money_decimals) for line in lines}):
+        pays = [line for line in lines if line.money == money and line.debtor in accounts]
+        gets = [line for line in lines if line.money == money and line.creditor in accounts]
+        paid, got = (amount_text(sum(line.paid for line in side), decimals) for side in (pays, gets))
+        owes, due = (amount_text(sum(line.amount - line.paid for line in side), decimals) for side in (pays, gets))
+        say(f"{asset_text(money)}: paid {paid}, owes {owes}; received {got}, is owed {due}")
+    say(f"{counted(len(lines), 'penalty', 'penalties')} of {who} at height {answer.height}")
+
+
+@app.command()
+@command
+def rules(
+    calendar: Annotated[str, typer.Argument(metavar="CALENDAR", help="The calendar of the market.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show a market's penalty rates, retries and buy-in day. `p2pledger market set-fail-rules` sets them.
+
+    \b
+    Example: p2pledger penalties rules XETRA
+    """
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.notation.operations import value_of
+    from p2pledger.primitives.schema.fields import Text
+
+    async def ask(client: Questions, names: Names) -> Viewed[FailRules]:
+        return await client.fail_rules(value_of(Text("calendar", 1, 16), calendar, names))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("penalties.rules", answer)
+        return
+    found = answer.statement
+    publishers = ", ".join(who_text(names, each) for each in found.publishers)
+    print(f"set by     {who_text(names, found.owner)}")
+    print(f"paid in    {asset_text(found.money)}")
+    print(f"prices     from {publishers}, at most {counted(found.greatest_age, 'day')} old")
+    print(f"cash rate  {found.cash_rate} a year")
+    print(f"retries    every {counted(found.retry_minutes, 'minute') if found.retry_minutes else 'business day'}")
+    print(f"buy-in     {'after ' + counted(found.buy_in_days, 'business day') if found.buy_in_days else 'none'}\n")
+    print(
+        listing(
+            found.categories,
+            ("category", lambda line: line.category),
+            (">a day", lambda line: line.rate),
+            ("CFI", lambda line: line.cfi),
+            ("securities", lambda line: ", ".join(map(asset_text, line.securities))),
+        )
+    )

@@ -1,0 +1,200 @@
+"""p2pledger draft: the subcommands for drafts that are posted on the ledger."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, emit, listing, say
+from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheets, tell_draft
+from p2pledger.cli.shared.names import account_named_by, known_names
+from p2pledger.cli.shared.sending import TimeoutOption
+from p2pledger.cli.shared.views import WhoArgument, plain_of, reference_of, time_text, who_text
+
+if TYPE_CHECKING:
+    from p2pledger.api.drafts import Draft
+    from p2pledger.api.posted import PostedDraft, PostedDrafts
+
+__all__ = ["KeyOption", "decline", "identifier_in", "listed", "post", "show_posted", "sign_posted"]
+
+_T = TypeVar("_T")
+
+KeyOption = Annotated[list[Path] | None, typer.Option("--key", metavar="FILE", help="A key file; may be repeated.")]
+
+
+@command
+def post(
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="An unsigned draft, as --draft writes it.")],
+    by: Annotated[str, typer.Option("--by", metavar="WHO", help="Who posts it.")],
+    deadline: Annotated[
+        str, typer.Option("--deadline", help="A span such as 30m, 8h or 3d, or a time with its offset.")
+    ] = "24h",
+    unsigned: Annotated[bool, typer.Option("--unsigned", help="Do not sign it yet.")] = False,
+    key: KeyOption = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Put a draft on the ledger for others to sign. If it asks you and others, this signs for you.
+
+    \b
+    Example: p2pledger draft post trade.draft --by broker-1 --deadline 8h
+    """
+    import time
+
+    from p2pledger.api.drafts import Draft
+    from p2pledger.cluster.directory import ClusterState
+
+    draft, cluster = Draft.load(file), ClusterState.load(directory)
+
+    async def run(drafts: PostedDrafts) -> PostedDraft:
+        now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
+        return await drafts.post(draft, account_named_by(drafts.names, by), deadline, now_ms, sign=not unsigned)
+
+    _tell(_session(run, directory, node, by, key, timeout), as_json)
+
+
+@command
+def listed(
+    who: WhoArgument,
+    ended: Annotated[bool, typer.Option("--all", help="Also those that were executed, declined or expired.")] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """List the drafts on the ledger that a party has posted or is asked to sign.
+
+    \b
+    Example: p2pledger draft list broker-2
+    """
+    found = _session(lambda drafts: drafts.of(account_named_by(drafts.names, who), ended=ended), directory, node, who)
+    if as_json:
+        emit("p2pledger.posted_drafts/1", {"drafts": list(map(_plain, found))})
+        return
+    print(
+        listing(
+            found,
+            ("id", lambda draft: draft.id.hex()),
+            ("status", lambda draft: draft.status),
+            ("posted by", lambda draft: who_text(draft.names, draft.line.by)),
+            ("about", lambda draft: ", ".join(dict.fromkeys(draft.line.about))),
+            ("deadline", lambda draft: time_text(draft.line.expires_ms)),
+            ("missing", lambda draft: ", ".join(draft.missing)),
+        )
+    )
+    say(f"{counted(len(found), 'draft')}; read one with: p2pledger draft show ID")
+
+
+@command
+def decline(
+    identifier: Annotated[str, typer.Argument(metavar="ID", help="A draft on the ledger.")],
+    who: WhoArgument,
+    reason: Annotated[str, typer.Option("--reason", help="Why, for the others to read.")] = "",
+    key: KeyOption = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Decline a draft on the ledger, or withdraw your own. That ends it for everybody.
+
+    \b
+    Example: p2pledger draft decline ID broker-2 --reason "wrong price"
+    """
+    named = reference_of("draft", identifier)
+
+    async def run(drafts: PostedDrafts) -> PostedDraft:
+        return await drafts.decline(named, account_named_by(drafts.names, who), reason)
+
+    _tell(_session(run, directory, node, who, key, timeout), as_json)
+
+
+def identifier_in(file: Path) -> bytes:
+    """The posted draft that an argument names; empty where it names a file."""
+    return bytes.fromhex(str(file)) if re.fullmatch("[0-9a-fA-F]{64}", str(file)) and not file.exists() else b""
+
+
+def show_posted(identifier: bytes, directory: Path, node: str, as_json: bool) -> None:
+    _tell(_session(lambda drafts: drafts.get(identifier), directory, node), as_json)
+
+
+def sign_posted(
+    identifier: bytes,
+    who: Sequence[str],
+    key: Sequence[Path] | None,
+    directory: Path,
+    node: str,
+    timeout_s: float,
+    as_json: bool,
+    path: Path | None,
+) -> None:
+    """Signs for each account in turn. With ``path`` the signature is left as a file for an account's key holders."""
+    from p2pledger.primitives.errors import InvalidInput
+
+    if not who or (path and len(who) > 1):
+        hint = f"Name one account: p2pledger draft sign {identifier.hex()} WHO"
+        raise InvalidInput("it is not clear who signs", hint=hint, code="usage")
+
+    async def run(drafts: PostedDrafts) -> PostedDraft:
+        accounts = [account_named_by(drafts.names, one) for one in who]
+        return [await drafts.sign(identifier, account) for account in accounts][-1]
+
+    async def leave(drafts: PostedDrafts) -> Draft:
+        return await drafts.signature_draft(identifier, account_named_by(drafts.names, who[0]))
+
+    if path is None:
+        _tell(_session(run, directory, node, who[0], key, timeout_s), as_json)
+        return
+    draft = _session(leave, directory, node, who[0])
+    draft.save(path)
+    tell_draft(draft, path, as_json=as_json)
+
+
+def _session(
+    work: Callable[[PostedDrafts], Awaitable[_T]],
+    directory: Path,
+    node: str,
+    who: str = "",
+    key: Sequence[Path] | None = None,
+    timeout_s: float = 60.0,
+) -> _T:
+    import trio
+
+    from p2pledger.api.posted import PostedDrafts
+    from p2pledger.cluster.keyfiles import KeyFile
+    from p2pledger.cluster.remote import Remote
+
+    remote = Remote(directory)
+    here = remote.consortium.member_keys
+    keypairs = [*here.values(), *(KeyFile.load(each).keypair for each in key or ())]
+
+    async def run() -> _T:
+        async with remote.connect(who if who in here and not key else "", node) as client:
+            return await work(PostedDrafts(client, keypairs, await known_names(client, remote), timeout_s))
+
+    return trio.run(run)
+
+
+def _plain(draft: PostedDraft) -> dict[str, Any]:
+    line, names = draft.line, draft.names
+    by, ended_by, *signed = (names.name_of(one) or one.hex() for one in (line.by, line.ended_by, *line.signed))
+    named = {"by": by, "ended_by": ended_by, "signed": signed, "missing": list(draft.missing)}
+    return {**plain_of(line), **named, "operations": operations_plain(draft.operations, names)}
+
+
+def _tell(draft: PostedDraft, as_json: bool) -> None:
+    from shlex import quote
+
+    if as_json:
+        emit("p2pledger.posted_draft/1", _plain(draft))
+        return
+    print(draft.text())
+    print_term_sheets(draft.operations, draft.names)
+    if draft.status == "open":
+        say(f"next: p2pledger draft sign {draft.id.hex()} {quote(draft.missing[0])}")

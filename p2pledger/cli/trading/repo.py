@@ -1,0 +1,142 @@
+"""p2pledger repo: show repos and pledges. The commands that change them are under ``market``."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from operator import itemgetter
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, say, table
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import (
+    AtOption,
+    LookOption,
+    WhoArgument,
+    emit_statement,
+    read_view,
+    reference_of,
+    who_text,
+)
+
+if TYPE_CHECKING:
+    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.repos import AgreementLine, RepoLine, Repos
+
+__all__ = ["app"]
+
+app = typer.Typer(
+    help="Show repos and pledges, their margin and what is owed.",
+    no_args_is_help=True,
+    epilog="Begin with `p2pledger market agree-repo-terms` and `market open-repo`. docs/market/repos.md "
+    "lists all events.",
+)
+
+
+@app.command("list")
+@command
+def listed(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List a member's open repos and pledges, and its margin with each counterparty.
+
+    \b
+    Example: p2pledger repo list broker-1
+    """
+
+    async def ask(client: Questions, names: Names) -> Viewed[Repos]:
+        party = account_named_by(names, who)
+        answer = await client.repos(party)
+        while (book := answer.statement).more:
+            page = (await client.repos(party, after=book.more)).statement
+            book = replace(page, agreements=book.agreements + page.agreements, lines=book.lines + page.lines)
+            answer = replace(answer, statement=book)
+        return answer
+
+    answer, names = read_view(directory, node, ask, reader, at)
+    if as_json:
+        emit_statement("repos", answer)
+        return
+    lines = sorted(answer.statement.lines, key=lambda line: (not line.end_day, line.end_day, line.package))
+    if lines:
+        columns = ("id", "kind", "seller", "buyer", "collateral", "cash", "rate", "end", "status")
+        print(
+            table(columns, [itemgetter(*columns)(_facts(line, names)) for line in lines], right=("collateral", "cash"))
+        )
+    for agreement in answer.statement.agreements:
+        _print_agreement(agreement, names)
+    say(f"{counted(len(lines), 'open repo')} of {who} at height {answer.height}")
+
+
+@app.command()
+@command
+def show(
+    identifier: Annotated[str, typer.Argument(metavar="ID", help="The identifier of the repo.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show one repo or pledge, ended or not: its terms, its repurchase price, and what happens next.
+
+    \b
+    Example: p2pledger repo show ID
+    """
+
+    async def ask(client: Questions, names: Names) -> Viewed[Repos]:
+        return await client.repo(reference_of("repo", identifier))
+
+    answer, names = read_view(directory, node, ask, reader, at)
+    if as_json:
+        emit_statement("repos", answer)
+        return
+    for name, text in _facts(answer.statement.lines[0], names).items():
+        if text:
+            print(f"{name:<18}{text}")
+    _print_agreement(answer.statement.agreements[0], names)
+
+
+def _amount(amount: int, decimals: int, asset: bytes) -> str:
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    return f"{amount_text(amount, decimals)} {asset_text(asset)}"
+
+
+def _facts(line: RepoLine, names: Names) -> dict[str, str]:
+    from p2pledger.primitives.text.dates import day_text
+
+    return {
+        "id": line.repo.hex(),
+        "kind": line.kind,
+        "status": line.status,
+        "seller": who_text(names, line.seller),
+        "buyer": who_text(names, line.buyer),
+        "collateral": _amount(line.units, line.decimals, line.asset),
+        "cash": _amount(line.cash, line.money_decimals, line.money),
+        "rate": line.rate,
+        "start": day_text(line.start_day),
+        "end": day_text(line.end_day) if line.end_day else "open",
+        "repurchase price": _amount(line.repurchase_price, line.money_decimals, line.money),
+        "income to": line.income_to,
+        "package": "" if line.package == line.repo else line.package.hex(),
+        "replaced by": ", ".join(each.hex() for each in line.successors),
+        "next": line.next,
+    }
+
+
+def _print_agreement(line: AgreementLine, names: Names) -> None:
+    print(f"\n{who_text(names, line.by)} and {who_text(names, line.other)}: {line.next}\n  {line.terms}")
+    for each in line.margin:
+        print(f"  margin of {who_text(names, each.account)}: {_amount(each.amount, each.decimals, each.asset)}")
+    for debt in line.debts:
+        print(f"  {debt.next}")

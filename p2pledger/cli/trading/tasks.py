@@ -1,0 +1,120 @@
+"""p2pledger tasks and breaks: list the pending tasks of a party, and reconciliation breaks between registers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import (
+    AtOption,
+    LookOption,
+    WhoArgument,
+    day_text,
+    emit_statement,
+    plain_of,
+    read_view,
+    time_text,
+    who_text,
+)
+
+if TYPE_CHECKING:
+    from p2pledger.primitives.responses.views import BreakLine
+
+__all__ = ["break_table", "breaks", "tasks"]
+
+
+@command
+def tasks(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show what waits for a party, the most urgent first: to be covered, affirmed, let go, cancelled, paid, explained.
+
+    \b
+    Example: p2pledger tasks broker-2
+    """
+    answer, names = read_view(
+        directory, node, lambda client, names: client.tasks(account_named_by(names, who)), reader, at=at
+    )
+    if as_json:
+        emit_statement("tasks", answer)
+        return
+    lines = answer.statement.lines
+    print(
+        listing(
+            lines,
+            ("task", lambda line: line.what.replace("_", "-")),
+            ("account", lambda line: who_text(names, line.account)),
+            ("about", lambda line: line.sentence),
+            ("until", lambda line: time_text(line.deadline_ms)),
+            ("id", lambda line: plain_of(line.reference)),
+        )
+    )
+    if any(line.what == "cover" for line in lines):
+        say("what is not there in time is tried again on each business day, until the day that is named")
+    if any(line.what == "sign_draft" for line in lines):
+        say("'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it")
+    if any(line.what == "check_recovery" for line in lines):
+        say("'p2pledger recovery show ID' shows the new keys or guardians")
+    if any(line.what == "affirm" for line in lines):
+        say("'p2pledger instruction show ID' shows the legs and the digest that 'p2pledger market affirm --legs' takes")
+    say(f"{counted(len(lines), 'task')} for {who} at height {answer.height}, {time_text(answer.statement.time_ms)}")
+
+
+@command
+def breaks(
+    asset: Annotated[str, typer.Option("--asset", help="Only of this mirror, such as CND100000017@CCDC.")] = "",
+    with_closed: Annotated[
+        bool, typer.Option("--all", help="Also those after which the registers agreed again.")
+    ] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    at: AtOption = "",
+) -> None:
+    """List the mirrors that do not hold what their registers outside the ledger do, by their last reconciliation.
+
+    \b
+    Example: p2pledger breaks
+    """
+    from p2pledger.primitives.names import asset_id
+
+    named = asset_id(asset) if asset else b""
+    answer, _ = read_view(directory, node, lambda client, names: client.breaks(named, with_closed=with_closed), at=at)
+    if as_json:
+        emit_statement("breaks", answer)
+        return
+    lines = answer.statement.lines
+    if lines:
+        print(break_table(lines))
+    say(f"{counted(len(lines), 'break')} at height {answer.height}")
+
+
+def break_table(lines: Sequence[BreakLine]) -> str:
+    """Each mirror that does not agree, with both totals and since when."""
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+
+    def difference(line: BreakLine) -> str:
+        sign = "+" if line.held > line.stated else "-"
+        return sign + amount_text(abs(line.held - line.stated), line.decimals)
+
+    return listing(
+        lines,
+        ("mirror", lambda line: asset_text(line.asset)),
+        ("since", lambda line: day_text(line.since_day)),
+        ("last stated", lambda line: day_text(line.day)),
+        (">register outside", lambda line: amount_text(line.stated, line.decimals)),
+        (">on the ledger", lambda line: amount_text(line.held, line.decimals)),
+        (">difference", difference),
+        ("", lambda line: "open" if line.is_open else "closed"),
+    )

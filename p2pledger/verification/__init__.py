@@ -1,0 +1,1 @@
+"""Checks of stores, forks, exports and the machine. They return results and print nothing."""
