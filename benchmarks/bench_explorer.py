@@ -34,7 +34,7 @@ from typing import Any
 import trio
 
 from p2pledger import sync
-from p2pledger.bench.settling import Plan, run_plan
+from p2pledger.bench.settlement_run import Plan, run_plan
 from p2pledger.cluster.directory import usage_of
 
 VISIT = Path(__file__).with_name("explorer_visit.json")

@@ -19,7 +19,7 @@ from statistics import median
 import trio
 
 from p2pledger import Cluster, Transfer, asset_id
-from p2pledger.bench.settling import Plan, run_plan
+from p2pledger.bench.settlement_run import Plan, run_plan
 
 OPERATIONS = 250
 """Movements in a transaction of ``pages``."""

@@ -42,7 +42,7 @@ from p2pledger.bench.finality import rows_of
 from p2pledger.bench.histogram import Histogram
 from p2pledger.bench.machine import commit_of, cpu_model
 from p2pledger.bench.runner import fresh_run
-from p2pledger.bench.settling import Plan
+from p2pledger.bench.settlement_run import Plan
 from p2pledger.cli.output import listing, say
 from p2pledger.cluster.directory import usage_of
 from p2pledger.load.generator import percentile

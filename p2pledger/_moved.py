@@ -25,6 +25,21 @@ from typing import Final
 __all__ = ["MODULES", "NAMES", "install", "moved_names"]
 
 _BY_PACKAGE: Final = {
+    "p2pledger.api": {
+        "past": "api.transaction_lookup",
+        "questions": "api.queries",
+    },
+    "p2pledger.bench": {
+        "again": "bench.rerun",
+        "functions": "bench.custom_workload",
+        "settling": "bench.settlement_run",
+        "spreading": "bench.gossip_run",
+    },
+    "p2pledger.bench.capacity": {
+        "binding": "bench.capacity.bottleneck",
+        "by_luck": "bench.capacity.lottery_search",
+        "by_turn": "bench.capacity.rotation_search",
+    },
     "p2pledger.cli": {
         "agreements": "cli.trading.agreements",
         "audit": "verification.stores",
@@ -92,6 +107,18 @@ _BY_PACKAGE: Final = {
         "views": "cli.shared.views",
         "walk": "verification.walk",
         "web": "cli.operating.web",
+    },
+    "p2pledger.cluster": {
+        "continuing": "cluster.resume",
+        "reaching": "cluster.node_selection",
+        "worlds": "cluster.checkpoints",
+    },
+    "p2pledger.consensus": {
+        "standing": "consensus.eligibility",
+    },
+    "p2pledger.consensus.simplex": {
+        "early": "consensus.simplex.next_epoch",
+        "pace": "consensus.simplex.timeouts",
     },
     "p2pledger.ledger": {
         "elastic": "ledger.market.features.validators.elastic",
@@ -241,8 +268,24 @@ _BY_PACKAGE: Final = {
         "tasks": "ledger.market.overview.tasks",
         "views": "ledger.market.overview.views",
     },
+    "p2pledger.load": {
+        "alarm": "load.timer",
+        "readings": "load.cluster_queries",
+    },
     "p2pledger.network": {
+        "allowance": "network.rate_limits",
+        "conduct": "network.peer_scores",
+        "talk": "network.block_exchange",
         "tls": "network.transport.tls",
+    },
+    "p2pledger.node": {
+        "cutting": "node.batch_packing",
+        "desk": "node.submissions",
+        "makers": "node.batch_makers",
+        "reports": "node.evidence_reports",
+        "room": "node.flow_control",
+        "standing": "node.eligibility",
+        "turns": "node.validator_proofs",
     },
     "p2pledger.primitives": {
         "amounts": "primitives.text.amounts",
@@ -283,6 +326,40 @@ _BY_PACKAGE: Final = {
         "validators": "primitives.chain.validators",
         "votes": "primitives.chain.votes",
         "work": "primitives.chain.work",
+    },
+    "p2pledger.server": {
+        "attendant": "server.operator_services",
+        "exchange": "server.validator_queries",
+        "orders": "server.control_pipe",
+        "original": "server.restore_detection",
+    },
+    "p2pledger.server.index": {
+        "beside": "server.index.launcher",
+    },
+    "p2pledger.sim": {
+        "chance": "sim.random_streams",
+        "plants": "sim.injected_faults",
+        "villains": "sim.byzantine",
+    },
+    "p2pledger.sim.villains": {
+        "base": "sim.byzantine.base",
+        "equivocator": "sim.byzantine.equivocator",
+        "forgers": "sim.byzantine.forgers",
+        "producers": "sim.byzantine.producers",
+        "refusers": "sim.byzantine.omissions",
+    },
+    "p2pledger.storage": {
+        "finals": "storage.final_blocks",
+        "group": "storage.group_commit",
+    },
+    "p2pledger.web": {
+        "beside": "web.launcher",
+        "desk": "web.node_session",
+        "errands": "web.services",
+        "look": "web.read_context",
+        "shelf": "web.node_files",
+        "tray": "web.draft_store",
+        "turns": "web.validator_proofs",
     },
 }
 """Old package -> {old module in it -> its present path below p2pledger}."""

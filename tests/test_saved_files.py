@@ -106,7 +106,7 @@ READ_THEMSELVES = {
     "bench/machine.py": "/proc",
     "cluster/directory.py": "/proc",
     "server/tracing.py": "a trace, which only nodes write",
-    "web/beside.py": "the address of the explorer, which only a cluster writes",
+    "web/launcher.py": "the address of the explorer, which only a cluster writes",
 }
 """Who reads texts in another way, and which."""
 

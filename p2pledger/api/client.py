@@ -36,7 +36,7 @@ from p2pledger.api.connection import ConnectionLost, NodeRefused, Place, Request
 from p2pledger.api.deliveries import Deliveries, NotFinalInTime
 from p2pledger.api.index import Earlier, earlier
 from p2pledger.api.outcomes import News, Outcome, Refused
-from p2pledger.api.questions import Viewed
+from p2pledger.api.queries import Viewed
 from p2pledger.api.submissions import MAX_SUBMITTED, Progressions, Settlements, Submission
 from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.chain.messages import ProgressStatus

@@ -25,8 +25,8 @@ from p2pledger.api.arguments import checked, readable, signers
 from p2pledger.api.connection import ConnectionLost, TimedOut
 from p2pledger.api.outbox import Kept, Outbox, digest_of
 from p2pledger.api.outcomes import Outcome
-from p2pledger.api.past import from_blocks, judged
 from p2pledger.api.submissions import Submissions, groups_of
+from p2pledger.api.transaction_lookup import from_blocks, judged
 from p2pledger.network.transport import Session
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters

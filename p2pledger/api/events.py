@@ -23,7 +23,7 @@ import trio
 
 from p2pledger.api.connection import ConnectionLost, NodeRefused
 from p2pledger.api.index import Index, index_of
-from p2pledger.api.questions import Questions
+from p2pledger.api.queries import Questions
 from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import Fields, Value

@@ -15,7 +15,7 @@ from typing import Final, TypeVar
 import trio
 
 from p2pledger.api.connection import Connection, NodeRefused, Place, RequestFailed
-from p2pledger.api.questions import Questions, Viewed
+from p2pledger.api.queries import Questions, Viewed
 from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.codec import Value

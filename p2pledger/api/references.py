@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:  # The command line loads a client only when it needs one.
-    from p2pledger.api.questions import Questions
+    from p2pledger.api.queries import Questions
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.views import InstructionLine
 

@@ -13,8 +13,8 @@ import trio
 from p2pledger.api.arguments import checked
 from p2pledger.api.connection import TimedOut
 from p2pledger.api.outcomes import News, Outcome, outcomes_of
-from p2pledger.api.past import from_index, outcomes_in
-from p2pledger.api.questions import Questions
+from p2pledger.api.queries import Questions
+from p2pledger.api.transaction_lookup import from_index, outcomes_in
 from p2pledger.network.transport import Session
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (

@@ -1,1 +1,8 @@
 """Measurements, each with the command that repeats it."""
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

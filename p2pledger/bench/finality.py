@@ -20,7 +20,7 @@ from p2pledger.bench.priority import may_run_ahead
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.results import Results
 from p2pledger.bench.runner import fresh_run
-from p2pledger.bench.settling import Plan, lag_allowed_ms
+from p2pledger.bench.settlement_run import Plan, lag_allowed_ms
 from p2pledger.bench.tables import PERCENTILES, histogram_of, percentile_columns
 
 __all__ = ["COLUMNS", "Settings", "measure_finality", "rows_of"]

@@ -14,11 +14,11 @@ from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
+from p2pledger.bench.gossip_run import SpreadPlan
 from p2pledger.bench.machine import describe_machine
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.results import Results
 from p2pledger.bench.runner import fresh_run
-from p2pledger.bench.spreading import SpreadPlan
 from p2pledger.bench.statistics import slope_bound
 from p2pledger.bench.tables import PERCENTILES, histogram_of, percentile_columns
 from p2pledger.primitives.errors import InvalidInput

@@ -14,10 +14,10 @@ from typing import Final
 import trio
 
 from p2pledger.api.client import Client
-from p2pledger.bench.settling import Plan
+from p2pledger.bench.settlement_run import Plan
 from p2pledger.bench.venue import VENUE
 from p2pledger.cluster.local import Cluster
-from p2pledger.load.alarm import alarm
+from p2pledger.load.timer import alarm
 from p2pledger.load.trades import World
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.responses.credit import MOST_CHECKS

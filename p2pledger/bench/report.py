@@ -13,7 +13,7 @@ from p2pledger.bench.headings import TEXTS, figure_text, heading, interval_text,
 from p2pledger.bench.histogram import Histogram
 from p2pledger.bench.plots import Line, plot
 from p2pledger.bench.results import Results
-from p2pledger.bench.settling import lag_allowed_ms
+from p2pledger.bench.settlement_run import lag_allowed_ms
 from p2pledger.bench.tables import histogram_of
 from p2pledger.primitives.errors import InvalidInput
 

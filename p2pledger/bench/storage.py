@@ -29,8 +29,8 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.light.client import LightClient
 from p2pledger.load.chain import RESTING, wait_agreement
+from p2pledger.load.cluster_queries import open_world, supply_of
 from p2pledger.load.orders import OrderDesk
-from p2pledger.load.readings import open_world, supply_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.server.config import load_config, write_config
 from p2pledger.server.disk_usage import bytes_on_disk

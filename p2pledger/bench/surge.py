@@ -18,9 +18,9 @@ import trio
 from p2pledger.bench.workloads import BROKERS, workload
 from p2pledger.cluster.consortium import BANK
 from p2pledger.cluster.local import Cluster
+from p2pledger.load.cluster_queries import open_world
 from p2pledger.load.generator import Load, Session, percentile
 from p2pledger.load.orders import OrderDesk
-from p2pledger.load.readings import open_world
 from p2pledger.load.session import ClientSession
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput

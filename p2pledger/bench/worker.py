@@ -65,8 +65,8 @@ def main() -> int:
 def _run(task: dict[str, Any]) -> None:
     import trio
 
-    from p2pledger.bench.settling import Plan, run_plan
-    from p2pledger.bench.spreading import SpreadPlan, run_spread
+    from p2pledger.bench.gossip_run import SpreadPlan, run_spread
+    from p2pledger.bench.settlement_run import Plan, run_plan
     from p2pledger.bench.storage import StoragePlan, run_storage
 
     # A collection in the middle of the window would be a stall of the generator, not of the ledger.

@@ -9,7 +9,7 @@
     cross          as dvp, but every trade moves a bond from one depository's register to the other's
     tape:FOLDER    a real tape of one-minute bars, expanded to single trades (``load/tape.py``)
     file:FILE      trades of a CSV file with the columns seller,buyer,asset,quantity,money,price
-    MODULE:NAME    trades of a function of one's own, also FILE.py:NAME (``functions.py``)
+    MODULE:NAME    trades of a function of one's own, also FILE.py:NAME (``custom_workload.py``)
 
 Equal seeds give equal trades.
 """
@@ -23,7 +23,7 @@ from itertools import cycle, islice
 from pathlib import Path
 from typing import Final
 
-from p2pledger.bench.functions import trades_of
+from p2pledger.bench.custom_workload import trades_of
 from p2pledger.cluster.consortium import suggestion
 from p2pledger.load.tape import tape_source
 from p2pledger.load.trades import Instrument, Trade, TradeSource, World, generated_world

@@ -34,7 +34,7 @@ from p2pledger.server.config import (
     write_keypair,
 )
 from p2pledger.server.contacts import Contacts, host_and_port
-from p2pledger.server.original import VIEW_FILE, mark_original
+from p2pledger.server.restore_detection import VIEW_FILE, mark_original
 from p2pledger.signers.files import PROTECTED_SCHEMA
 from p2pledger.signers.passphrases import for_new_key
 from p2pledger.storage.copies import anchor_of, checked_height, copy_database, hand_over

@@ -39,7 +39,7 @@ from p2pledger.server.config import (
     write_keypair,
 )
 from p2pledger.server.contacts import Contact, Contacts, host_and_port
-from p2pledger.server.original import mark_original
+from p2pledger.server.restore_detection import mark_original
 from p2pledger.signers.passphrases import for_new_key
 from p2pledger.storage.files import sync_directory, write_durably
 from p2pledger.storage.lock import DirectoryLock

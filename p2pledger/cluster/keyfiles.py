@@ -13,7 +13,7 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.saved_text import json_of, text_value
 from p2pledger.server.config import KEY_FILE, load_keypair
-from p2pledger.server.original import is_marked_original, mark_original
+from p2pledger.server.restore_detection import is_marked_original, mark_original
 from p2pledger.signers.encrypted import EncryptedKey
 from p2pledger.signers.external import ExternalSigner
 from p2pledger.signers.files import PROTECTED_SCHEMA, protected_fields, protected_key

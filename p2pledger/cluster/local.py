@@ -17,8 +17,8 @@ import trio
 
 from p2pledger.api.client import CannotConnect, Client, ConnectionLost, Place
 from p2pledger.api.ledger import Ledger
+from p2pledger.cluster.checkpoints import Worlds
 from p2pledger.cluster.consortium import BROKERS, Consortium, MemberPlan
-from p2pledger.cluster.continuing import ledger_ahead_ms, refuse_conflict
 from p2pledger.cluster.directory import ClusterState, NodeState, is_cluster, refuse_foreign, trouble_of
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.node import Node
@@ -31,13 +31,13 @@ from p2pledger.cluster.opening import (
     sample_assets,
     sample_holdings,
 )
+from p2pledger.cluster.resume import ledger_ahead_ms, refuse_conflict
 from p2pledger.cluster.snapshots import (
     Snapshot,
     finish,
     remove_unnamed,
 )
 from p2pledger.cluster.temporary import TemporaryFolder
-from p2pledger.cluster.worlds import Worlds
 from p2pledger.network.topology import Topology
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis

@@ -1,8 +1,8 @@
 """One node that a cluster runs, whatever it runs in.
 
 The node tells over a pipe when it listens and when it is ready; nothing is guessed from its log. Its other pipe comes
-from us, and tells it its peers (``server/orders.py``). That pipe is also how a node learns that nobody wants it any
-more: when the last writing end closes, however that came, the node reads the end of the file and stops.
+from us, and tells it its peers (``server/control_pipe.py``). That pipe is also how a node learns that nobody wants it
+any more: when the last writing end closes, however that came, the node reads the end of the file and stops.
 
 ``processes.py`` gives each node a process of its own, ``threads.py`` runs all of them in this one.
 """

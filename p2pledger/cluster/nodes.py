@@ -19,12 +19,12 @@ from typing import Final
 import trio
 
 from p2pledger.cluster.consortium import Consortium, load_node_key, node_directory, suggestion
-from p2pledger.cluster.continuing import waits_for
 from p2pledger.cluster.development import needed_weight
 from p2pledger.cluster.directory import ClusterState, NodeState, ProcessIdentity
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.node import Node, NodeFailed
 from p2pledger.cluster.processes import NodeProcess
+from p2pledger.cluster.resume import waits_for
 from p2pledger.cluster.threads import NodeInThread, NodesThread
 from p2pledger.network.neighbours import neighbours_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError

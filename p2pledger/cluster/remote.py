@@ -18,7 +18,7 @@ from p2pledger.cluster.consortium import DEPOSITORIES, Consortium, suggestion
 from p2pledger.cluster.control import running_state
 from p2pledger.cluster.directory import ClusterState, NodeState, is_institution, trouble_of
 from p2pledger.cluster.institution import Institution
-from p2pledger.cluster.reaching import reach
+from p2pledger.cluster.node_selection import reach
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.names import as_known, asset_text
 

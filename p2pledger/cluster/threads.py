@@ -19,8 +19,8 @@ from p2pledger.cluster.directory import ProcessIdentity
 from p2pledger.cluster.node import Node
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.server.config import load_config
+from p2pledger.server.control_pipe import Reporter, run_by_orders
 from p2pledger.server.open_files import raise_open_files
-from p2pledger.server.orders import Reporter, run_by_orders
 
 __all__ = ["NodeInThread", "NodesThread"]
 

@@ -1,1 +1,8 @@
 """Sans-IO consensus engines: messages and timers in, votes and decisions out."""
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

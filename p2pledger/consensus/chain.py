@@ -2,7 +2,7 @@
 
 One engine for work, stake, delegates and authorities; who may write a block, and what it weighs, a *rule* says
 (``pow.py``, ``pos.py``, ``dpos.py``, ``poa.py``). The engine knows references and what the node answers about who may
-build on an executed block (``standing.py``); it never sees accounts.
+build on an executed block (``eligibility.py``); it never sees accounts.
 
 The way of a block from a peer, each step only if the one before went well:
 
@@ -38,6 +38,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.consensus.confirmation import Tally
+from p2pledger.consensus.eligibility import Ask, Standing
 from p2pledger.consensus.engine import (
     Accepted,
     Announce,
@@ -69,7 +70,6 @@ from p2pledger.consensus.orphans import Orphan, Orphans
 from p2pledger.consensus.producer import Producer
 from p2pledger.consensus.promise import SEAL, Promise
 from p2pledger.consensus.rule import Clock, Members, Past, Rule
-from p2pledger.consensus.standing import Ask, Standing
 from p2pledger.consensus.tree import TreeBlock
 from p2pledger.primitives.chain.activation import may_exist
 from p2pledger.primitives.chain.blocks import Block, Header

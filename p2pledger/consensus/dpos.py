@@ -23,9 +23,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from p2pledger.consensus.eligibility import DposStanding, Standing
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.rule import Clock, Members, Past, Turn
-from p2pledger.consensus.standing import DposStanding, Standing
 from p2pledger.primitives.chain.blocks import MAX_PROOF_BYTES, Header
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault

@@ -20,9 +20,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from p2pledger.consensus.eligibility import PoaStanding, Standing
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.rule import Clock, Members, Past, Turn
-from p2pledger.consensus.standing import PoaStanding, Standing
 from p2pledger.primitives.chain.blocks import MAX_PROOF_BYTES, Header
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.codec import Fields, decode, encode

@@ -30,9 +30,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from p2pledger.consensus.eligibility import PosStanding, Stake, Standing
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.rule import Clock, Members, Past, Turn
-from p2pledger.consensus.standing import PosStanding, Stake, Standing
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import Keypair

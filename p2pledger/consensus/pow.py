@@ -20,9 +20,9 @@ from collections.abc import Sequence
 from hashlib import sha256
 from typing import Final
 
+from p2pledger.consensus.eligibility import PowStanding, Standing
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.rule import Members, Past, Turn
-from p2pledger.consensus.standing import PowStanding, Standing
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.keys import Keypair
 

@@ -20,11 +20,11 @@ from collections import Counter
 from dataclasses import dataclass, replace
 from typing import Final
 
+from p2pledger.consensus.eligibility import Ask, PowStanding, Standing
 from p2pledger.consensus.engine import Build, Built, Effect, Work, WorkDone
 from p2pledger.consensus.pow import NONCE_BYTES, search_prefix
 from p2pledger.consensus.promise import Promise
 from p2pledger.consensus.rule import Clock, Rule, Turn
-from p2pledger.consensus.standing import Ask, PowStanding, Standing
 from p2pledger.consensus.tree import TreeBlock
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.keys import Keypair

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
+from p2pledger.consensus.eligibility import Standing
 from p2pledger.consensus.engine import BlockRef
-from p2pledger.consensus.standing import Standing
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.validators import quorum_of
 from p2pledger.primitives.deferred import dataclass

@@ -23,7 +23,7 @@ from p2pledger.primitives.names import asset_id
 from p2pledger.server.config import INDEX_FOLDER, ServerConfig
 from p2pledger.server.index.follower import Follower
 from p2pledger.server.index.past import Past
-from p2pledger.storage.finals import Finals
+from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import Index
 from p2pledger.storage.store import Store
 

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 from p2pledger.cluster.local import Cluster
 from p2pledger.demo.live import EXPLORER, View
-from p2pledger.web.beside import explorer_beside
+from p2pledger.web.launcher import explorer_beside
 
 __all__ = ["explored"]
 

@@ -36,9 +36,9 @@ from p2pledger.demo.partition import Partition, cut_and_heal
 from p2pledger.demo.report import Check, FinalityMs, NodeReport, Report
 from p2pledger.load.books import Books
 from p2pledger.load.chain import UNREACHABLE, Standing, forks_of, proposers, wait_agreement
+from p2pledger.load.cluster_queries import LOOKUPS_AT_ONCE, holdings_of, look_up, open_world, supply_of
 from p2pledger.load.generator import Load, Session, percentile
 from p2pledger.load.orders import Order, OrderDesk
-from p2pledger.load.readings import LOOKUPS_AT_ONCE, holdings_of, look_up, open_world, supply_of
 from p2pledger.load.session import ClientSession
 from p2pledger.load.tape import tape_source
 from p2pledger.load.trades import Trade, TradeSource, generated_trades, generated_world

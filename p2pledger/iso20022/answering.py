@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from p2pledger.api.questions import Questions
+from p2pledger.api.queries import Questions
 from p2pledger.api.references import instruction_named
 from p2pledger.iso20022.entering import find_instruction, instruction_id, parts_of
 from p2pledger.iso20022.inbox import Inbox, Message

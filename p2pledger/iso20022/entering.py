@@ -18,7 +18,7 @@ from typing import Final
 
 from p2pledger.api.client import Client, RequestFailed
 from p2pledger.api.ledger import Ledger, signed_by
-from p2pledger.api.questions import Questions
+from p2pledger.api.queries import Questions
 from p2pledger.cluster.remote import TableReader, table_rows
 from p2pledger.iso20022.inbox import Inbox, Message
 from p2pledger.iso20022.incoming import Rejected, Request, identity_of, read_document, read_request

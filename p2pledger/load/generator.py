@@ -29,8 +29,8 @@ from typing import Final, Protocol, overload
 
 import trio
 
-from p2pledger.load.alarm import SleepUntil
 from p2pledger.load.orders import Order
+from p2pledger.load.timer import SleepUntil
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
 

@@ -15,9 +15,9 @@ from typing import Final
 
 from p2pledger.ledger.finality import Turn
 from p2pledger.ledger.validator_chain import ValidatorChain
+from p2pledger.network.block_exchange import Host, Talk
 from p2pledger.network.session import PeerSession
 from p2pledger.network.sync import credible_height
-from p2pledger.network.talk import Host, Talk
 from p2pledger.node.effects import Halt, Log, Persist
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.records import TurnRecord

@@ -11,7 +11,7 @@
 * A node that starts **looks around** before it makes blocks, or it might make a chain alone.
 
 Clocks differ and memories are short, so a single bad block is no reason to part; who goes on is sent away
-(``conduct.py``).
+(``peer_scores.py``).
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.consensus import engine as consensus
+from p2pledger.network.block_exchange import Host, Talk
 from p2pledger.network.branches import BRANCH_BLOCKS, Branches
 from p2pledger.network.effects import Send
 from p2pledger.network.session import PeerSession
 from p2pledger.network.sync import FAR_BEHIND, PIECE_BYTES, SYNC_BLOCKS, Sync, credible_height, require_linked
-from p2pledger.network.talk import Host, Talk
 from p2pledger.node.effects import Effect, Stage, marks_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import BlockMessage, Branch, Chain, Message, WantBranch, WantChain

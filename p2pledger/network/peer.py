@@ -12,11 +12,11 @@ Around the node it keeps
 * **clients**: submissions, notifications, and questions (``queries.py``).
 
 What nodes say to each other about blocks, and how one that is behind catches up, depends on the family of consensus:
-``voting.py`` and ``heaviest.py`` answer the same questions (``talk.py``).
+``voting.py`` and ``heaviest.py`` answer the same questions (``block_exchange.py``).
 
 Whoever sends what no honest node sends (malformed bytes, bad signatures) is disconnected; who sends blocks that are
-refused, when it does so repeatedly (``conduct.py``). The reason is logged. Nobody gets answers without bound
-(``allowance.py``).
+refused, when it does so repeatedly (``peer_scores.py``). The reason is logged. Nobody gets answers without bound
+(``rate_limits.py``).
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from p2pledger import core
 from p2pledger.consensus import engine as consensus
 from p2pledger.ledger.tables import Table
 from p2pledger.network.admission import Admission
-from p2pledger.network.conduct import LIMIT_POINTS, Conduct
+from p2pledger.network.block_exchange import Talk
 from p2pledger.network.discovery import Discovery
 from p2pledger.network.effects import (
     OBSERVER,
@@ -52,10 +52,10 @@ from p2pledger.network.effects import (
 from p2pledger.network.fetch import Fetcher
 from p2pledger.network.gaps import Gaps
 from p2pledger.network.heaviest import HeaviestTalk
+from p2pledger.network.peer_scores import LIMIT_POINTS, Conduct
 from p2pledger.network.queries import FAILED, HEAVY, NodeStatus, answer, heavy_answer, or_failed, reader_of
 from p2pledger.network.relay import HEARTBEAT_MS, Relay
 from p2pledger.network.session import PeerSession
-from p2pledger.network.talk import Talk
 from p2pledger.network.voting import VotingTalk
 from p2pledger.node.archive import Archive, Recovery
 from p2pledger.node.batches import likely_digest

@@ -30,7 +30,7 @@ from dataclasses import field
 from hashlib import sha256
 from typing import Final
 
-from p2pledger.network.allowance import Allowance
+from p2pledger.network.rate_limits import Allowance
 from p2pledger.primitives.chain.messages import (
     MAX_PAYLOAD_BYTES,
     MAX_PAYLOAD_IDS,

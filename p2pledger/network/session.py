@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from p2pledger.network.allowance import Allowance
 from p2pledger.network.effects import CLIENT, Identity
+from p2pledger.network.rate_limits import Allowance
 from p2pledger.primitives.hashing import ZERO_HASH
 
 __all__ = ["PeerSession"]

@@ -18,10 +18,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.consensus import engine as consensus
+from p2pledger.network.block_exchange import Host, Talk
 from p2pledger.network.fetch import Fetcher
 from p2pledger.network.session import PeerSession
 from p2pledger.network.sync import FAR_BEHIND, PIECE_BYTES, SYNC_BLOCKS, Sync, credible_height, require_linked
-from p2pledger.network.talk import Host, Talk
 from p2pledger.node.effects import Effect, Mark, Stage
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import (

@@ -7,13 +7,13 @@ from typing import Final
 from p2pledger.consensus import simplex
 from p2pledger.consensus.chain import ChainEngine, Recovered
 from p2pledger.consensus.dpos import DposRule
+from p2pledger.consensus.eligibility import Ask
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.poa import PoaRule
 from p2pledger.consensus.pos import PosRule
 from p2pledger.consensus.pow import PowRule
 from p2pledger.consensus.promise import Promise
 from p2pledger.consensus.rule import Clock, Rule
-from p2pledger.consensus.standing import Ask
 from p2pledger.node.archive import Archive, Recovery
 from p2pledger.node.epochs import Epochs
 from p2pledger.primitives.chain.blocks import Block, Header

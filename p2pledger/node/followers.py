@@ -22,8 +22,8 @@ from dataclasses import dataclass
 from p2pledger.ledger.tables import FinalityRow, Table
 from p2pledger.node.batches import BatchPool, HeldBatch
 from p2pledger.node.chain import Chain, Entry
-from p2pledger.node.desk import Desk, executed_earlier
 from p2pledger.node.effects import Tell
+from p2pledger.node.submissions import Desk, executed_earlier
 from p2pledger.primitives.chain.messages import ProgressStatus
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction

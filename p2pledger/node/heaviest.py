@@ -27,9 +27,9 @@ from p2pledger.consensus.chain import ChainEngine
 from p2pledger.node.archive import Recovery
 from p2pledger.node.chain import Entry
 from p2pledger.node.effects import Effect, Log
+from p2pledger.node.eligibility import Standings
 from p2pledger.node.engines import make_chain_engine
 from p2pledger.node.family import Family, Home
-from p2pledger.node.standing import Standings
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.votes import Certificate

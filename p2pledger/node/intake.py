@@ -24,6 +24,8 @@ from p2pledger import core
 from p2pledger.ledger.capacity import BlockLimits, block_limits
 from p2pledger.ledger.queries import remembered
 from p2pledger.node.archive import Recovery
+from p2pledger.node.batch_makers import Makers
+from p2pledger.node.batch_packing import cut
 from p2pledger.node.batches import (
     BadBatch,
     BatchPool,
@@ -35,14 +37,12 @@ from p2pledger.node.batches import (
     signed_columns,
 )
 from p2pledger.node.chain import Entry
-from p2pledger.node.cutting import cut
-from p2pledger.node.desk import Desk
 from p2pledger.node.effects import Admitted, Persist, Stage, StreamBatch, WantBatches
 from p2pledger.node.family import Family, Home
-from p2pledger.node.makers import Makers
+from p2pledger.node.flow_control import Backlog
 from p2pledger.node.mempool import Candidate, Checked, check_transactions
 from p2pledger.node.retention import retention_of
-from p2pledger.node.room import Backlog
+from p2pledger.node.submissions import Desk
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import BatchRecord, ForgetRecord

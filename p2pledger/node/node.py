@@ -39,6 +39,7 @@ from p2pledger.node.attester import Attester
 from p2pledger.node.chain import Entry
 from p2pledger.node.effects import Admitted, Halt, Persist, Stage
 from p2pledger.node.epochs import Epochs
+from p2pledger.node.evidence_reports import Reports
 from p2pledger.node.family import Family
 from p2pledger.node.followers import Followers
 from p2pledger.node.heaviest import Heaviest
@@ -48,10 +49,9 @@ from p2pledger.node.outbox import NodeEffect, Outbox
 from p2pledger.node.proposals import Proposals
 from p2pledger.node.reorganisation import Head
 from p2pledger.node.replay import replay
-from p2pledger.node.reports import Reports
 from p2pledger.node.retention import retention_of
 from p2pledger.node.rules import Rules
-from p2pledger.node.turns import TurnRecorder
+from p2pledger.node.validator_proofs import TurnRecorder
 from p2pledger.node.voting import Voting
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block

@@ -33,9 +33,9 @@ from p2pledger.node.archive import Archive
 from p2pledger.node.batches import BatchPool
 from p2pledger.node.chain import Chain, Entry
 from p2pledger.node.epochs import Epochs
+from p2pledger.node.flow_control import BlockRoom
 from p2pledger.node.outbox import Outbox
 from p2pledger.node.retention import retention_of
-from p2pledger.node.room import BlockRoom
 from p2pledger.node.rules import Rules
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis

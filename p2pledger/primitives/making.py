@@ -1,10 +1,10 @@
-"""Frozen records, made quickly.
+"""Fast construction of frozen dataclasses.
 
-The constructor of a frozen dataclass sets each field by a call: a row of thirty fields takes ten times as long to make
-as to encode. The functions that are made here fill in an *open twin* instead, a class with the same slots that is not
-frozen, and hand the record over to its own class when it is whole. Nobody sees it before, and nothing changes it after.
+The standard constructor sets each field by a call, so a row of thirty fields takes ten times as long to construct as to
+encode. The functions generated here fill an *open twin* instead, a mutable class with the same slots, and then change
+the object's class to the frozen one. The object is not visible before that.
 
-``replace`` is ``dataclasses.replace`` for such records, at a tenth of its price; type checkers take it for that one.
+``replace`` is ``dataclasses.replace`` for such records, at a tenth of the cost; type checkers treat the two alike.
 """
 
 from __future__ import annotations

@@ -4,6 +4,7 @@ import sys
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
+from p2pledger._moved import moved_names
 from p2pledger.server.config import (
     PeerAddress,
     ServerConfig,
@@ -44,3 +45,6 @@ class _Package(ModuleType):
 
 
 sys.modules[__name__].__class__ = _Package
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

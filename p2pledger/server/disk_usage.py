@@ -8,7 +8,7 @@ from pathlib import Path
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.server.config import SNAPSHOTS_FOLDER, load_config, load_genesis, load_keypair
-from p2pledger.storage.finals import Finals
+from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.tables import CHAIN_FILE
 

@@ -1,6 +1,6 @@
 """``python -m p2pledger.server DIRECTORY [--ready-fd N] [--control-fd M] [--index]``: one node as a process.
 
-What it tells on the ready descriptor, and takes on the control descriptor: ``orders.py``.
+What it tells on the ready descriptor, and takes on the control descriptor: ``control_pipe.py``.
 
 When the control descriptor ends, whoever started the node is gone, and the node stops: no orphan survives. SIGTERM and
 SIGINT stop it as well. Exit codes: 0 stopped in good order; else that of the error (docs/internals/architecture.md).
@@ -23,8 +23,8 @@ import trio
 
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.server.config import ServerConfig, load_config, write_config
+from p2pledger.server.control_pipe import Reporter, run_by_orders
 from p2pledger.server.open_files import raise_open_files
-from p2pledger.server.orders import Reporter, run_by_orders
 
 __all__ = ["SWITCH_S", "main"]
 

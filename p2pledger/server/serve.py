@@ -29,7 +29,6 @@ from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.server.addresses import Addresses
 from p2pledger.server.archive import StoreArchive, recovery_of
-from p2pledger.server.attendant import Attendant
 from p2pledger.server.clock import Clock
 from p2pledger.server.config import (
     LOG_FILE,
@@ -42,12 +41,12 @@ from p2pledger.server.config import (
 )
 from p2pledger.server.contacts import Contacts
 from p2pledger.server.driver import Driver
-from p2pledger.server.exchange import with_contacts
-from p2pledger.server.index.beside import keep_index
+from p2pledger.server.index.launcher import keep_index
 from p2pledger.server.journal import Journal
-from p2pledger.server.original import require_newest_votes, require_original
+from p2pledger.server.operator_services import Attendant
 from p2pledger.server.pruning import Pruner, in_background
 from p2pledger.server.readiness import Readiness
+from p2pledger.server.restore_detection import require_newest_votes, require_original
 from p2pledger.server.retention import RetainingArchive
 from p2pledger.server.rules_file import watch_rules_file
 from p2pledger.server.running import MakePeer, PeerFace, RunningServer, Stats
@@ -55,6 +54,7 @@ from p2pledger.server.shaper import Shaper
 from p2pledger.server.snapshots import SnapshotWriter, with_snapshot
 from p2pledger.server.timings import TimingsWriter
 from p2pledger.server.tracing import TRACE_FILE, Tracer, clock_us
+from p2pledger.server.validator_queries import with_contacts
 from p2pledger.storage.files import remove_durably
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.store import Store

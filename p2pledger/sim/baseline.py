@@ -47,10 +47,10 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text, register_code
 from p2pledger.primitives.policies import Policy
-from p2pledger.sim.chance import secret_of, stream
 from p2pledger.sim.clients import Client
 from p2pledger.sim.links import Delay, Weather
 from p2pledger.sim.market import Order
+from p2pledger.sim.random_streams import secret_of, stream
 from p2pledger.sim.world import Machine, PeerLike, World
 
 __all__ = [

@@ -23,10 +23,10 @@ from p2pledger.ledger.tables import Holding, Table, asset_of
 from p2pledger.network.peer import Peer
 from p2pledger.primitives.chain.transactions import Define, Issue, delivery_versus_payment
 from p2pledger.primitives.names import account_named, asset_text
-from p2pledger.sim.chance import stream
 from p2pledger.sim.checkers import judge
 from p2pledger.sim.evidence import Violation
 from p2pledger.sim.market import BOND, BROKERS, CASH, Market, Order
+from p2pledger.sim.random_streams import stream
 from p2pledger.sim.run import Run
 from p2pledger.sim.scenario import Scenario
 

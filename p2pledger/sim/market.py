@@ -38,7 +38,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import account_named, account_of_key, asset_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.sim.chance import secret_of
+from p2pledger.sim.random_streams import secret_of
 
 __all__ = ["BROKERS", "DIFFICULTY", "Market", "Order"]
 

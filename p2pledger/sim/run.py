@@ -22,7 +22,7 @@ from p2pledger.network.topology import Topology
 from p2pledger.node.archive import Archive, Recovery
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.sim.chance import stream
+from p2pledger.sim.byzantine import TWINS, disguise
 from p2pledger.sim.checkers import judge, judge_beyond
 from p2pledger.sim.clients import Client
 from p2pledger.sim.disk import Disk
@@ -30,9 +30,9 @@ from p2pledger.sim.evidence import Evidence, StateRows, Violation
 from p2pledger.sim.impostor import let_in
 from p2pledger.sim.links import DISTRIBUTIONS, Cut, Delay, Weather
 from p2pledger.sim.market import DIFFICULTY, Market, Order
+from p2pledger.sim.random_streams import stream
 from p2pledger.sim.scenario import Fault, Scenario, twin_of
 from p2pledger.sim.trace import Trace
-from p2pledger.sim.villains import TWINS, disguise
 from p2pledger.sim.world import Machine, PeerLike, World
 
 __all__ = ["Outcome", "Run", "run_scenario", "run_seed"]

@@ -5,7 +5,8 @@ is whole, and only the villains stay.
 
 Scenarios stay inside the assumptions of their engine (``p2pledger.sim.assumptions``): few enough villains, partitions
 short enough, clocks and delays as promised. Three ways lead outside, each by name: ``beyond``, with more villains than
-the engine survives; ``plant``, with one fault in the product (``p2pledger.sim.plants``); or changing a drawn scenario.
+the engine survives; ``plant``, with one fault in the product (``p2pledger.sim.injected_faults``); or changing a drawn
+scenario.
 """
 
 from __future__ import annotations
@@ -16,10 +17,10 @@ from typing import Final
 
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.sim.assumptions import ASSUMPTIONS, Assumption
-from p2pledger.sim.chance import stream
+from p2pledger.sim.byzantine import TWINS, villains_of
+from p2pledger.sim.injected_faults import PLANTS, Plant
 from p2pledger.sim.links import DISTRIBUTIONS
-from p2pledger.sim.plants import PLANTS, Plant
-from p2pledger.sim.villains import TWINS, villains_of
+from p2pledger.sim.random_streams import stream
 
 __all__ = ["FAULTS", "Fault", "Scenario", "twin_of"]
 

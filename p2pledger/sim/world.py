@@ -1,8 +1,8 @@
 """The seeded world: one heap of events, machines that run peers, sessions between them.
 
 Time is an integer of microseconds and moves only from one event of the heap to the next. Events of one moment happen in
-the order in which they were planned. All chance comes from named streams (``p2pledger.sim.chance``), so a world is a
-function of its scenario: no thread, no clock, no ``hash()``.
+the order in which they were planned. All chance comes from named streams (``p2pledger.sim.random_streams``), so a world
+is a function of its scenario: no thread, no clock, no ``hash()``.
 
 A machine does for its peer what the server does, with everything that may go wrong in between:
 
@@ -13,7 +13,7 @@ A machine does for its peer what the server does, with everything that may go wr
 * ``SetTimer`` is obeyed at its time, now and then twice;
 * a crash ends the process between two events: nothing in memory survives, on the disk what its promises say.
 
-Villains are wrapped around a peer from outside (``p2pledger.sim.villains``); a machine does not know.
+Villains are wrapped around a peer from outside (``p2pledger.sim.byzantine``); a machine does not know.
 """
 
 from __future__ import annotations
@@ -57,10 +57,10 @@ from p2pledger.node.archive import Archive, Recovery
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord, BlockRecord, CertificateRecord, must_be_durable
 from p2pledger.primitives.keys import Keypair
-from p2pledger.sim.chance import stream
 from p2pledger.sim.disk import Disk
 from p2pledger.sim.evidence import Evidence, FinalClaim, RootClaim, VoteSent
 from p2pledger.sim.links import QUEUE_BYTES, Cut, Lane, Weather
+from p2pledger.sim.random_streams import stream
 from p2pledger.sim.trace import Trace
 
 __all__ = ["Builder", "Connection", "Machine", "PeerLike", "Place", "World"]

@@ -57,7 +57,7 @@ from p2pledger.storage.database import (
 )
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.files import sync_directory
-from p2pledger.storage.group import GroupWriter
+from p2pledger.storage.group_commit import GroupWriter
 from p2pledger.storage.lock import DirectoryLock
 from p2pledger.storage.tables import (
     BATCHES,

@@ -19,11 +19,11 @@ from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.rules_in_force import may_follow
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.ledger.validator_chain import ValidatorChain
+from p2pledger.node.batch_makers import Makers
 from p2pledger.node.batches import BadBatch, check_batch
+from p2pledger.node.eligibility import standing_of
 from p2pledger.node.engines import rule_of
 from p2pledger.node.epochs import Epochs
-from p2pledger.node.makers import Makers
-from p2pledger.node.standing import standing_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators

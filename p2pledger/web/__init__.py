@@ -16,3 +16,10 @@ Only what needs the node itself goes there over a session: submission, simulatio
     beside.py       the same process, started for a cluster or a demonstration
     static/         the explorer (docs/start/explorer.md)
 """
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

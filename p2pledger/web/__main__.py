@@ -1,6 +1,6 @@
 """``python -m p2pledger.web FOLDER DESCRIPTOR``: the interface of a node on a socket that listens already.
 
-``beside.py`` starts it. It ends when its input does, so it never outlives who started it.
+``launcher.py`` starts it. It ends when its input does, so it never outlives who started it.
 """
 
 from __future__ import annotations

@@ -39,18 +39,18 @@ from p2pledger.web import (
     submitting,
     votes,
 )
-from p2pledger.web.desk import Desk
-from p2pledger.web.errands import Errand, File
+from p2pledger.web.draft_store import Tray
 from p2pledger.web.guard import Guard, Reach
 from p2pledger.web.live import Live
-from p2pledger.web.look import ANSWER_S, Look, TooLong, refusals
+from p2pledger.web.node_files import Shelf, height_of
+from p2pledger.web.node_session import Desk
 from p2pledger.web.openapi import described
 from p2pledger.web.problems import Problematic, response_to
+from p2pledger.web.read_context import ANSWER_S, Look, TooLong, refusals
 from p2pledger.web.records import json_of, moment
 from p2pledger.web.resources import Resource, views
-from p2pledger.web.shelf import Shelf, height_of
+from p2pledger.web.services import Errand, File
 from p2pledger.web.tokens import Token, read_token
-from p2pledger.web.tray import Tray
 
 __all__ = ["API", "application"]
 

@@ -17,7 +17,7 @@ from p2pledger.primitives.notation.operations import Names, operation_plain
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
 from p2pledger.primitives.schema.field_types import Digest
 from p2pledger.primitives.schema.forms import operation_name, within
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Limit, Resource, read
 from p2pledger.web.votes import Step, VoteLine, steps_of, votes_of
 

@@ -12,7 +12,7 @@ from p2pledger.ledger.market.features.netting.views import losses
 from p2pledger.ledger.market.reading.readers import NotEntitled
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Resource, read
 
 __all__ = ["RESOURCES"]

@@ -17,7 +17,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import ContractLine, Contracts
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.forms import within
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Resource, read
 
 __all__ = ["RESOURCES", "projected"]

@@ -20,11 +20,11 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
 from p2pledger.primitives.schema.forms import OPTIONAL
 from p2pledger.web.chain import OperationLine, operation_lines
-from p2pledger.web.errands import Errand, File
-from p2pledger.web.look import NO_KEY, Look
+from p2pledger.web.draft_store import Waiting
+from p2pledger.web.read_context import NO_KEY, Look
 from p2pledger.web.resources import BYTES, JSON, Resource, do
+from p2pledger.web.services import Errand, File
 from p2pledger.web.submitting import OutcomeAnswer, Seconds, delivered
-from p2pledger.web.tray import Waiting
 
 __all__ = ["RESOURCES"]
 

@@ -17,7 +17,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.forms import OPTIONAL, within
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Limit, Resource, read
 from p2pledger.web.searching import instruction_named
 from p2pledger.web.votes import Step, steps_of

@@ -14,7 +14,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import within
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Resource, read
 
 __all__ = ["RESOURCES"]

@@ -25,9 +25,9 @@ from p2pledger.primitives.responses.history import Position
 from p2pledger.primitives.schema.forms import Account
 from p2pledger.web.chain import block_line
 from p2pledger.web.members import happened
+from p2pledger.web.node_files import Shelf
 from p2pledger.web.problems import Problematic, problem_of
 from p2pledger.web.records import json_of
-from p2pledger.web.shelf import Shelf
 from p2pledger.web.tokens import Token
 
 __all__ = ["Live"]

@@ -13,7 +13,7 @@ from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.views import Actions
 from p2pledger.primitives.schema.field_types import AssetName
 from p2pledger.primitives.schema.forms import OPTIONAL
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import After, Limit, Resource, read
 
 __all__ = ["RESOURCES"]

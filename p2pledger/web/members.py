@@ -19,7 +19,7 @@ from p2pledger.primitives.responses.views import (
 )
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
 from p2pledger.primitives.schema.forms import OPTIONAL, within
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Limit, Resource, read
 
 __all__ = ["RESOURCES", "happened"]

@@ -8,9 +8,9 @@ from typing import Final
 
 from p2pledger.iso20022.inbox import exceptions
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.web.errands import Errand
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Limit, Offset, Resource, do
+from p2pledger.web.services import Errand
 
 __all__ = ["RESOURCES"]
 

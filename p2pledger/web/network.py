@@ -11,7 +11,7 @@ from p2pledger import __version__
 from p2pledger.ledger.parameters_in_force import parameters_in_force
 from p2pledger.ledger.tables import EvidenceRow, Register, ValidatorsRow
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Resource, read
 
 __all__ = ["RESOURCES"]

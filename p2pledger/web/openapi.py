@@ -8,10 +8,10 @@ from typing import Any
 from p2pledger import __version__
 from p2pledger.primitives.notation.descriptions import expected
 from p2pledger.primitives.schema.forms import Choice, Field, Number, Switch, Text
-from p2pledger.web.errands import File
 from p2pledger.web.problems import MEDIA_TYPE, Problem
 from p2pledger.web.records import Schema, components, schema_of
 from p2pledger.web.resources import BYTES, JSON, Resource
+from p2pledger.web.services import File
 
 __all__ = ["described"]
 

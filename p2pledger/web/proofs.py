@@ -11,9 +11,9 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.schema.field_types import Account, AssetName
 from p2pledger.web.chain import BlockName, height_named
-from p2pledger.web.errands import Errand, File
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Resource, do
+from p2pledger.web.services import Errand, File
 
 __all__ = ["RESOURCES"]
 

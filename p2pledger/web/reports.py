@@ -20,7 +20,7 @@ from p2pledger.reports.period import period_of
 from p2pledger.reports.trades import Trade, trades
 from p2pledger.reports.transaction_report import FIELDS, ReportedTrade, ReportField, transaction_report
 from p2pledger.reports.venues import VenueTimes, venue_times
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Limit, Offset, Resource, page_of, read
 
 __all__ = ["RESOURCES"]

@@ -23,7 +23,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.descriptions import defaults_of, meant
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import OPTIONAL, Blob, Field, Form, Switch, Text, form_of, within
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 
 __all__ = ["BYTES", "JSON", "After", "Limit", "Offset", "Resource", "do", "page_of", "read", "views"]
 
@@ -55,7 +55,7 @@ class Resource:
     takes: tuple[str, ...] = ()
     """Media types of the body that it wants."""
     is_errand: bool = False
-    """Whether it is more than reading (``errands.py``)."""
+    """Whether it is more than reading (``services.py``)."""
 
     @property
     def schema(self) -> str:

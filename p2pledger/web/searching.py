@@ -17,7 +17,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import InstructionLine
 from p2pledger.primitives.schema.forms import within
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Resource, read
 
 __all__ = ["RESOURCES", "instruction_named"]

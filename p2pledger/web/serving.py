@@ -16,11 +16,11 @@ from hypercorn.trio import serve as hypercorn
 
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.web.app import application
-from p2pledger.web.desk import Desk
+from p2pledger.web.draft_store import Tray
 from p2pledger.web.guard import Reach
 from p2pledger.web.live import Live
-from p2pledger.web.shelf import Shelf
-from p2pledger.web.tray import Tray
+from p2pledger.web.node_files import Shelf
+from p2pledger.web.node_session import Desk
 
 __all__ = ["give_way", "serve"]
 

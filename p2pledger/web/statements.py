@@ -12,9 +12,9 @@ from p2pledger.api.account_statement import Balance, Line, account_statement
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.field_types import Account, AssetName
 from p2pledger.primitives.schema.forms import OPTIONAL, within
-from p2pledger.web.errands import Errand
-from p2pledger.web.look import ANSWER_S, Look, TooLong
+from p2pledger.web.read_context import ANSWER_S, Look, TooLong
 from p2pledger.web.resources import Resource, do
+from p2pledger.web.services import Errand
 
 __all__ = ["RESOURCES"]
 

@@ -16,9 +16,9 @@ from p2pledger.primitives.keys import verify
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
 from p2pledger.primitives.responses.views import Shortages, ShortLine
 from p2pledger.primitives.schema.forms import within
-from p2pledger.web.errands import Errand
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import BYTES, Resource, do
+from p2pledger.web.services import Errand
 
 __all__ = ["RESOURCES", "OutcomeAnswer", "Seconds", "delivered"]
 

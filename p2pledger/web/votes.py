@@ -9,7 +9,7 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.server.timings import read_timing
-from p2pledger.web.look import Look
+from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Limit, Resource, read
 
 __all__ = ["RESOURCES", "Step", "VoteLine", "steps_of", "votes_of"]

@@ -22,8 +22,8 @@ from p2pledger.api.client import (
     TimedOut,
 )
 from p2pledger.api.ledger import Ledger
-from p2pledger.api.past import from_index
-from p2pledger.api.questions import Questions
+from p2pledger.api.queries import Questions
+from p2pledger.api.transaction_lookup import from_index
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.cluster.settle import settle
 from p2pledger.ledger.holding_proof import check_holding

@@ -12,7 +12,7 @@ import trio
 from p2pledger.api.client import Client, NotFinalInTime, Outcome, Place, Refused
 from p2pledger.api.ledger import Ledger
 from p2pledger.api.outbox import Kept, Outbox
-from p2pledger.api.past import judged
+from p2pledger.api.transaction_lookup import judged
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.codec import encode

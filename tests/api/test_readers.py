@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from p2pledger.api.client import Client, RequestFailed
-from p2pledger.api.past import from_blocks
+from p2pledger.api.transaction_lookup import from_blocks
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.ledger.holding_proof import check_holding
 from p2pledger.ledger.market.reading.readers import ENTITLED, READERS, TABLES, Tells

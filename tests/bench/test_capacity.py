@@ -19,12 +19,12 @@ from p2pledger.bench.capacity import (
     luck_of,
 )
 from p2pledger.bench.capacity.budget import Budget
-from p2pledger.bench.capacity.by_luck import search_by_luck
-from p2pledger.bench.capacity.by_turn import search_by_turn
+from p2pledger.bench.capacity.lottery_search import search_by_luck
 from p2pledger.bench.capacity.probes import Load, load_after
+from p2pledger.bench.capacity.rotation_search import search_by_turn
 from p2pledger.bench.histogram import Histogram
 from p2pledger.bench.propagation import BlockTimes, stale_share
-from p2pledger.bench.settling import Plan
+from p2pledger.bench.settlement_run import Plan
 from p2pledger.cluster.development import block_ms
 from p2pledger.network.topology import Topology
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError

@@ -1,7 +1,7 @@
 """The workload *netting* and the measurement of one cycle, in small."""
 
 from p2pledger.bench.cycles import measure
-from p2pledger.bench.settling import Plan, run_plan
+from p2pledger.bench.settlement_run import Plan, run_plan
 from tests.bench.silent import Silent
 
 

@@ -1,7 +1,7 @@
 """The workload *credit* with pre-trade checks beside it, in small."""
 
 from p2pledger.bench.pretrade import Checker
-from p2pledger.bench.settling import Plan, run_plan
+from p2pledger.bench.settlement_run import Plan, run_plan
 from tests.bench.silent import Silent
 
 

@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 
 from p2pledger.bench import finality
-from p2pledger.bench.again import run_again
 from p2pledger.bench.compare import compare
 from p2pledger.bench.histogram import Histogram
 from p2pledger.bench.machine import Machine, describe_machine, fsync_histogram
 from p2pledger.bench.report import page, write_report
+from p2pledger.bench.rerun import run_again
 from p2pledger.bench.results import Results
-from p2pledger.bench.settling import Plan, Run, Usage
+from p2pledger.bench.settlement_run import Plan, Run, Usage
 from p2pledger.cli.measurement.bench import bench_compare
 from p2pledger.cli.measurement.bench_options import show, tell
 from p2pledger.cli.output import command

@@ -18,6 +18,7 @@ from typing import Any
 from p2pledger import core
 from p2pledger.consensus.chain import ChainEngine, Recovered
 from p2pledger.consensus.dpos import DposProof, DposRule
+from p2pledger.consensus.eligibility import DposStanding, PoaStanding, PosStanding, PowStanding, Stake, Standing
 from p2pledger.consensus.engine import (
     Accepted,
     Announce,
@@ -48,7 +49,6 @@ from p2pledger.consensus.poa import PoaRule
 from p2pledger.consensus.pos import PosRule, kernel, next_modifier
 from p2pledger.consensus.pow import PowRule
 from p2pledger.consensus.rule import Clock, Rule
-from p2pledger.consensus.standing import DposStanding, PoaStanding, PosStanding, PowStanding, Stake, Standing
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.records import BlockRecord, Record
 from p2pledger.primitives.chain.validators import Validator, Validators

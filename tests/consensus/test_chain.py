@@ -15,6 +15,7 @@ import pytest
 
 from p2pledger.consensus import chain as chain_module
 from p2pledger.consensus.chain import ChainEngine, Recovered
+from p2pledger.consensus.eligibility import PowStanding
 from p2pledger.consensus.engine import (
     Accepted,
     Announce,
@@ -38,7 +39,6 @@ from p2pledger.consensus.engine import (
 )
 from p2pledger.consensus.orphans import Orphans
 from p2pledger.consensus.poa import poa_proof
-from p2pledger.consensus.standing import PowStanding
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.keys import Keypair

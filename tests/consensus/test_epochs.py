@@ -30,7 +30,7 @@ from p2pledger.consensus.engine import (
     WorkChanged,
 )
 from p2pledger.consensus.simplex import Recovered, Simplex
-from p2pledger.consensus.simplex.early import EarlyMessages
+from p2pledger.consensus.simplex.next_epoch import EarlyMessages
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind

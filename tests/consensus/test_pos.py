@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from p2pledger.consensus.eligibility import PosStanding, Stake
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.pos import PosRule, coin_age, kernel, kernel_wins, next_modifier
-from p2pledger.consensus.standing import PosStanding, Stake
 from p2pledger.primitives.hashing import ZERO_HASH
 from tests.consensus.chain_world import (
     AGE_CAP,

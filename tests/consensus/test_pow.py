@@ -9,6 +9,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.consensus.chain import ChainEngine, Recovered
+from p2pledger.consensus.eligibility import PowStanding
 from p2pledger.consensus.engine import (
     Accepted,
     Announce,
@@ -25,7 +26,6 @@ from p2pledger.consensus.engine import (
     WorkDone,
 )
 from p2pledger.consensus.pow import PowRule, search_prefix, weight_of_target, work_hash
-from p2pledger.consensus.standing import PowStanding
 from p2pledger.primitives.chain.records import VoteRecord
 from tests.consensus.chain_world import (
     DEPTH,

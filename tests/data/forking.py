@@ -23,7 +23,7 @@ from p2pledger.primitives.schema.forms import Operation
 from p2pledger.server import ServerConfig, write_node_directory
 from p2pledger.server.config import INDEX_FOLDER
 from p2pledger.server.index.follower import Follower
-from p2pledger.storage.finals import Finals
+from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import Index
 from p2pledger.storage.store import Store
 from tests.ledger.market.walk import stage as stages

@@ -13,7 +13,7 @@ from p2pledger.primitives.names import account_named, account_opened
 from p2pledger.primitives.policies import Policy
 from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.server.index.follower import Follower
-from p2pledger.storage.finals import Finals
+from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import Index
 
 BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"

@@ -6,10 +6,10 @@ import pytest
 
 from p2pledger import core
 from p2pledger.network.admission import Admission
-from p2pledger.network.allowance import Allowance
 from p2pledger.network.branches import Branches
-from p2pledger.network.conduct import LIMIT_POINTS, Conduct
 from p2pledger.network.effects import VALIDATOR, Identity
+from p2pledger.network.peer_scores import LIMIT_POINTS, Conduct
+from p2pledger.network.rate_limits import Allowance
 from p2pledger.network.session import PeerSession
 from p2pledger.network.sync import Sync
 from p2pledger.primitives.chain.blocks import Block, Header

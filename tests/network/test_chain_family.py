@@ -12,7 +12,6 @@ from p2pledger.ledger.elections import poa
 from p2pledger.ledger.queries import check_conservation
 from p2pledger.ledger.tables import Table
 from p2pledger.network import heaviest
-from p2pledger.network.conduct import LIMIT_POINTS
 from p2pledger.network.effects import (
     CLIENT,
     OBSERVER,
@@ -26,6 +25,7 @@ from p2pledger.network.effects import (
     SessionOpened,
 )
 from p2pledger.network.peer import Peer
+from p2pledger.network.peer_scores import LIMIT_POINTS
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Money
 from p2pledger.primitives.chain.messages import (

@@ -10,7 +10,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.consensus.engine import Broadcast, Offence, Proposal, ProposalArrived, Send
-from p2pledger.node import room as room_module
+from p2pledger.node import flow_control as room_module
 from p2pledger.node.effects import Admitted, Compute, Halt, Persist, Settle, StreamBatch, WantBatches
 from p2pledger.node.node import Node, NodeEffect
 from p2pledger.primitives.chain.blocks import Block

@@ -6,7 +6,7 @@ from IPython.core.formatters import HTMLFormatter
 
 from p2pledger.api.ledger import Holdings
 from p2pledger.api.outcomes import Outcome
-from p2pledger.api.questions import Viewed
+from p2pledger.api.queries import Viewed
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.queries import BlockAnswer
 from p2pledger.primitives.responses.views import (

@@ -14,7 +14,7 @@ import trio
 
 from p2pledger.api.client import CannotConnect, ConnectionLost, RequestFailed
 from p2pledger.api.index import index_of
-from p2pledger.api.questions import Questions, Viewed
+from p2pledger.api.queries import Questions, Viewed
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.responses.history import Position
@@ -23,7 +23,7 @@ from p2pledger.primitives.responses.views import pack
 from p2pledger.server.config import INDEX_FOLDER
 from p2pledger.server.index.follower import Follower
 from p2pledger.server.index.past import NotKept, Past
-from p2pledger.storage.finals import Finals
+from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import Index
 from tests.server.small_node import (
     BANK,

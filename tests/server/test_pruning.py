@@ -43,8 +43,8 @@ from p2pledger.server.anchor import final_block
 from p2pledger.server.archive import recovery_of
 from p2pledger.server.disk_usage import usage_of
 from p2pledger.server.journal import Journal
-from p2pledger.server.original import mark_original, require_newest_votes
 from p2pledger.server.pruning import prune_directory
+from p2pledger.server.restore_detection import mark_original, require_newest_votes
 from p2pledger.server.retention import RetainingArchive
 from p2pledger.server.snapshots import with_snapshot
 from p2pledger.storage.snapshots import Snapshots

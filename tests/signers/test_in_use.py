@@ -9,7 +9,7 @@ import pytest
 from p2pledger import SignerFailed, sync
 from p2pledger.cluster.consortium import Consortium
 from p2pledger.server.config import load_keypair
-from p2pledger.server.original import is_marked_original
+from p2pledger.server.restore_detection import is_marked_original
 from p2pledger.signers.passphrases import VARIABLE
 from tests.institutions.market import market_in, ok, p2pledger
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from p2pledger.sim.chance import stream
 from p2pledger.sim.market import Market
+from p2pledger.sim.random_streams import stream
 from p2pledger.sim.scenario import Fault, Scenario
 
 NAMES = tuple(f"node-{index}" for index in range(4))

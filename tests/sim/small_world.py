@@ -9,9 +9,9 @@ from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.network.effects import Effect, Event, Identity, Received
 from p2pledger.node.archive import Archive, Recovery
 from p2pledger.primitives.keys import Keypair
-from p2pledger.sim.chance import stream
 from p2pledger.sim.links import Delay, Weather
 from p2pledger.sim.market import Market
+from p2pledger.sim.random_streams import stream
 from p2pledger.sim.world import Machine, World
 
 

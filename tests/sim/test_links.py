@@ -7,8 +7,8 @@ from itertools import pairwise
 import pytest
 
 from p2pledger.network.topology import Topology
-from p2pledger.sim.chance import stream
 from p2pledger.sim.links import DISTRIBUTIONS, Cut, Delay, Lane, Weather
+from p2pledger.sim.random_streams import stream
 
 
 def weather(**settings: int) -> Weather:

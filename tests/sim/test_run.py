@@ -18,11 +18,11 @@ import pytest
 from p2pledger.network.topology import Topology
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.sim.assumptions import ASSUMPTIONS
+from p2pledger.sim.byzantine import villains_of
 from p2pledger.sim.checkers import judge
 from p2pledger.sim.market import Market, Order
 from p2pledger.sim.run import Run, run_scenario, run_seed
 from p2pledger.sim.scenario import FAULTS, Fault, Scenario
-from p2pledger.sim.villains import villains_of
 from tests.sim.campaign import blackouts, calm, split
 
 SEEDS = {"simplex": 32, "pow": 8, "pos": 8, "dpos": 8, "poa": 8}

@@ -21,8 +21,8 @@ import trio
 from p2pledger.cluster.keyfiles import KeyFile
 from p2pledger.primitives.keys import Keypair
 from p2pledger.sync import Cluster
-from p2pledger.web.beside import folder_of, listening_on
 from p2pledger.web.guard import Reach
+from p2pledger.web.launcher import folder_of, listening_on
 from p2pledger.web.serving import serve
 from p2pledger.web.tokens import Token
 from tests.web.market import MEMBERS, play

@@ -12,8 +12,8 @@ from p2pledger.ledger.finality import check_finality
 from p2pledger.ledger.holding_proof import check_holding
 from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
 from p2pledger.sync import Cluster
-from p2pledger.web import tray
-from p2pledger.web.beside import folder_of
+from p2pledger.web import draft_store
+from p2pledger.web.launcher import folder_of
 from tests.web.conftest import CND, CNY, Web, bearer, keypair, served_apart
 
 
@@ -104,7 +104,7 @@ def test_a_signature_for_a_posted_draft_shows_its_operations(cluster: Cluster, w
 
 
 def test_one_party_cannot_fill_the_tray(cluster: Cluster, web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tray, "MOST_DRAFTS_EACH", 1)
+    monkeypatch.setattr(draft_store, "MOST_DRAFTS_EACH", 1)
     first, second, other = (
         trade_of(cluster, who).sign(keypair(cluster, who)) for who in ("broker-7", "broker-7", "broker-8")
     )

@@ -56,11 +56,12 @@ from __future__ import annotations
 import time
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from p2pledger._moved import moved_names
 from p2pledger.bench.capacity.budget import Budget
-from p2pledger.bench.capacity.by_luck import luck_of, search_by_luck
-from p2pledger.bench.capacity.by_turn import search_by_turn
+from p2pledger.bench.capacity.lottery_search import luck_of, search_by_luck
+from p2pledger.bench.capacity.rotation_search import search_by_turn
 from p2pledger.bench.capacity.saturation import BY_LUCK, Saturated
 from p2pledger.bench.capacity.settings import DEFAULT_SIZES, FOUR_REGIONS, Settings, interval_parameters
 from p2pledger.bench.capacity.verdict import judge
@@ -68,7 +69,7 @@ from p2pledger.bench.machine import describe_machine
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.results import Results
 from p2pledger.bench.runner import fresh_run
-from p2pledger.bench.settling import Plan
+from p2pledger.bench.settlement_run import Plan
 
 __all__ = [
     "DEFAULT_SIZES",
@@ -108,3 +109,7 @@ def measure_capacity(settings: Settings, folder: Path, progress: Progress) -> Re
     rows, summary = (search_by_luck if plan.engine in BY_LUCK else search_by_turn)(settings, start, left, results.keep)
     results.finish(rows, summary)
     return results
+
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
-from p2pledger.bench.settling import Plan
+from p2pledger.bench.settlement_run import Plan
 from p2pledger.primitives.errors import P2PLedgerError
 
 __all__ = [

@@ -11,7 +11,7 @@ from typing import Any, Final
 from p2pledger.bench.capacity.budget import Run
 from p2pledger.bench.capacity.settings import Settings, pace_parameters, sized
 from p2pledger.bench.propagation import CLOCKS, BlockTimes, fit_times
-from p2pledger.bench.settling import Plan
+from p2pledger.bench.settlement_run import Plan
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES
 
 __all__ = [

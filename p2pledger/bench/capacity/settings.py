@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, replace
 from math import inf
 from typing import Any, Final
 
-from p2pledger.bench.settling import Plan
+from p2pledger.bench.settlement_run import Plan
 from p2pledger.cluster.development import measured_difficulty
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES

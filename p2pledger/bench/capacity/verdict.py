@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from p2pledger.bench.capacity.saturation import FULL
-from p2pledger.bench.settling import lag_allowed_ms
+from p2pledger.bench.settlement_run import lag_allowed_ms
 from p2pledger.bench.statistics import slope_bound
 from p2pledger.bench.tables import histogram_of
 

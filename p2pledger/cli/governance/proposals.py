@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from p2pledger.api.client import Client
     from p2pledger.api.drafts import Draft
     from p2pledger.api.proposals import ProposalFile
-    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.api.queries import Questions, Viewed
     from p2pledger.cli.shared.sending import Ending
     from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose, WithdrawProposal
     from p2pledger.primitives.notation.operations import Names

@@ -19,7 +19,7 @@ from p2pledger.cli.trading.market import send_operation
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.api.questions import Viewed
+    from p2pledger.api.queries import Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.keys import KeyLine, Recovery
 

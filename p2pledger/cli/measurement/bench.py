@@ -256,7 +256,7 @@ def bench_finality(
               p2pledger bench finality --arrivals poisson:300 --arrivals burst:300,50 --workload hot-account --json
     """
     from p2pledger.bench.finality import Settings, measure_finality
-    from p2pledger.bench.settling import Plan
+    from p2pledger.bench.settlement_run import Plan
 
     text = "" if network is None else read_network(network)
     plan = Plan(workload, "1", seconds, warmup, limit, validators, engine, seed, validators, text, tries_again=retries)
@@ -293,7 +293,7 @@ def bench_gossip(
               p2pledger bench gossip --nodes 32 --degree 4 --load 1000@50 --load 100000@5 --json
     """
     from p2pledger.bench.gossip import DEFAULT_LOADS, Settings, measure_gossip
-    from p2pledger.bench.spreading import SpreadPlan
+    from p2pledger.bench.gossip_run import SpreadPlan
 
     plan = SpreadPlan(nodes, degree, seconds=seconds, warmup_s=warmup, limit_s=limit, seed=seed)
     with Watched() as watched:
@@ -338,7 +338,7 @@ def bench_capacity(
         interval_parameters,
         measure_capacity,
     )
-    from p2pledger.bench.settling import Plan
+    from p2pledger.bench.settlement_run import Plan
     from p2pledger.primitives.errors import InvalidInput
 
     if sizes and not all(part.strip().isdecimal() for part in sizes.split(",")):
@@ -398,8 +398,8 @@ def bench_all(
     Example: p2pledger bench all --out results
     """
     from p2pledger.bench import capacity, finality, gossip, storage
-    from p2pledger.bench.settling import Plan
-    from p2pledger.bench.spreading import SpreadPlan
+    from p2pledger.bench.gossip_run import SpreadPlan
+    from p2pledger.bench.settlement_run import Plan
 
     top = folder_of("all", out)
     plan, four = Plan(seed=seed), Plan(seed=seed, network=capacity.FOUR_REGIONS)
@@ -433,7 +433,7 @@ def bench_rerun(
     \b
     Example: p2pledger bench rerun p2pledger-bench/finality-1 --out again
     """
-    from p2pledger.bench.again import run_again
+    from p2pledger.bench.rerun import run_again
     from p2pledger.bench.results import Results
 
     before = Results.open(folder)

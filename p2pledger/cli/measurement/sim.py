@@ -481,7 +481,7 @@ def baseline(
 def _check(engine: str, plant: str) -> None:
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.sim.assumptions import ASSUMPTIONS
-    from p2pledger.sim.plants import PLANTS
+    from p2pledger.sim.injected_faults import PLANTS
 
     if engine not in ASSUMPTIONS:
         raise InvalidInput(f"no engine is called {engine!r}", hint=f"One of {', '.join(ASSUMPTIONS)}", code="usage")

@@ -91,7 +91,7 @@ def up(
     from p2pledger.cluster.development import chosen
     from p2pledger.cluster.directory import is_cluster
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.web.beside import is_installed, require_installed
+    from p2pledger.web.launcher import is_installed, require_installed
 
     chosen(profile, engine)
     if degree == 1:
@@ -153,7 +153,7 @@ def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: 
     from p2pledger.cluster.local import Cluster
     from p2pledger.cluster.supervisor import supervise
     from p2pledger.primitives.errors import P2PLedgerError
-    from p2pledger.web.beside import explorer_beside
+    from p2pledger.web.launcher import explorer_beside
 
     def report(values: dict[str, Any]) -> None:
         """To the terminal that asked for a detached cluster; it may be gone."""
@@ -278,7 +278,7 @@ def _warn_of_dev_keys(seed: int) -> None:
 def _show(state: ClusterState, directory: Path, as_json: bool, heights: dict[str, tuple[int, int]]) -> None:
     from p2pledger.cluster.consortium import load_genesis
     from p2pledger.cluster.directory import usage_of
-    from p2pledger.web.beside import address_in
+    from p2pledger.web.launcher import address_in
 
     rows: list[dict[str, Any]] = []
     for node in state.nodes:

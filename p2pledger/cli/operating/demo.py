@@ -72,7 +72,7 @@ def demo(
     """
     from p2pledger.demo import venues
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.web.beside import is_installed, require_installed
+    from p2pledger.web.launcher import is_installed, require_installed
 
     if explorer:
         require_installed()

@@ -321,7 +321,7 @@ def moved(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
     The files must have been copied after the node last stopped, and the original must never run again.
     """
     from p2pledger.cluster.institution import Institution
-    from p2pledger.server.original import mark_original
+    from p2pledger.server.restore_detection import mark_original
 
     institution = Institution.load(directory)
     with institution.stopped():

@@ -49,7 +49,7 @@ def web(
     """
     if context.invoked_subcommand:
         return
-    from p2pledger.web.beside import folder_of, listening_on, require_installed
+    from p2pledger.web.launcher import folder_of, listening_on, require_installed
 
     require_installed()
     import os
@@ -102,7 +102,7 @@ def token(
 
     from p2pledger.cluster.consortium import Consortium
     from p2pledger.primitives.names import account_named
-    from p2pledger.web.beside import folder_of
+    from p2pledger.web.launcher import folder_of
     from p2pledger.web.tokens import Token
 
     consortium = Consortium.load(directory)

@@ -13,7 +13,7 @@ from p2pledger.cli.output import command, emit, listing
 from p2pledger.cli.shared.views import AtOption, LookOption, plain_of, read_view, state_of, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import OrderLine, OrderRecord, OrderRecords
 

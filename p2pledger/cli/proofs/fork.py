@@ -12,7 +12,7 @@ from p2pledger.cli.output import command, counted, emit, say, table
 from p2pledger.cli.shared.views import AtOption, emit_statement, plain_of, read_view
 
 if TYPE_CHECKING:
-    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.responses.evidence import EvidenceList
     from p2pledger.verification.divergence import Divergence
 

@@ -71,7 +71,7 @@ def selected(
     from p2pledger.ledger.books import Books
     from p2pledger.reports.names import find_party
     from p2pledger.server.index.past import Past
-    from p2pledger.web.beside import folder_of
+    from p2pledger.web.launcher import folder_of
 
     load_genesis(directory)  # It says best that there is no cluster.
     folder = folder_of(directory, node)

@@ -62,7 +62,7 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
     from p2pledger.cluster.consortium import Consortium, load_genesis
     from p2pledger.reports.period import period_of, reading_at
     from p2pledger.server.config import load_keypair
-    from p2pledger.web.beside import folder_of
+    from p2pledger.web.launcher import folder_of
 
     load_genesis(directory)  # Its error says that there is no cluster.
     folder = folder_of(directory, node)

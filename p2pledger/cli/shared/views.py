@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from p2pledger.api.client import Client
-    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
 
 __all__ = [

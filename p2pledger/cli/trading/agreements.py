@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.api.queries import Questions, Viewed
     from p2pledger.contracts.observed import Observed
     from p2pledger.contracts.running import Event
     from p2pledger.contracts.schedules import BusinessDays

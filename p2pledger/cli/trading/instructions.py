@@ -25,7 +25,7 @@ from p2pledger.cli.shared.views import (
 )
 
 if TYPE_CHECKING:
-    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import (
         Forecast,

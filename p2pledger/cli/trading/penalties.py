@@ -13,7 +13,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, day_text, emit_statement, read_view, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.api.questions import Questions, Viewed
+    from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.fails import FailRules, Penalties
 

@@ -62,7 +62,13 @@ starts from one block that all its honest validators hold as final, like a netwo
     recovered.py    what a start needs
 """
 
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
 from p2pledger.consensus.simplex.engine import Simplex
 from p2pledger.consensus.simplex.recovered import Recovered
 
 __all__ = ["Recovered", "Simplex"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

@@ -39,10 +39,10 @@ from p2pledger.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.consensus.simplex.early import EarlyMessages
-from p2pledger.consensus.simplex.pace import Pace
+from p2pledger.consensus.simplex.next_epoch import EarlyMessages
 from p2pledger.consensus.simplex.recovered import Recovered
 from p2pledger.consensus.simplex.rounds import Round, Rounds, Views
+from p2pledger.consensus.simplex.timeouts import Pace
 from p2pledger.consensus.simplex.tree import Tree
 from p2pledger.consensus.tally import certificate_fault, valid_votes
 from p2pledger.primitives.chain.activation import may_exist

@@ -1,4 +1,4 @@
-"""What validators attest for elastic capacity, and what a node tells about capacity (docs/operating/capacity.md)."""
+"""Validators' attestations for elastic capacity, and the response about capacity (docs/operating/capacity.md)."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Evidence: two signed statements of one key of which an honest holder makes at most one
-(docs/reference/protocol/consensus.md).
+"""Evidence of double signing: two conflicting signed statements by one key (docs/reference/protocol/consensus.md).
 
 A *statement* is the canonical encoding of a vote, or of a sealed header, ``[header, seal]``. Two of them convict their
-signer by themselves: no chain, no clock and no witness is needed, so every node and the ledger judge alike. Honest
+signer by themselves: no chain, no clock and no witness is needed, so every node and the ledger agree. Honest
 keys keep these promises, across crashes too, and evidence of ``kind`` shows that one was broken:
 
     kind 1, votes   In one epoch and view: one block notarised, one block finalised, and never both finalised and
@@ -15,7 +14,7 @@ is an ancestor of the other. So an honest producer confirms from one above the g
 confirmed, which costs nothing: what lies below is an ancestor of what it confirms now. Only headers whose proof names a
 range (delegates and authorities, ``confirmed_heights``) can be convicted of that.
 
-The two statements may stand in either order. Kind 2 is not used: what contradicts itself in a proposal is its vote.
+The two statements may come in either order. Kind 2 is not used: what contradicts itself in a proposal is its vote.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
-"""Messages between nodes, and between a client and a node: the payload of each frame
-(docs/reference/protocol/network.md).
+"""Messages between nodes, and between a client and a node (docs/reference/protocol/network.md).
 
-Each message is a frozen value with a type number, and its fields are its form (``schema/forms.py``); ``encode`` and
-``decode_message`` are the only two ways in and out.
-Objects that are hashed or signed (blocks, votes, batches) travel as bytes, so that their receiver can hash what it got.
+Each message is the payload of one frame. It is a frozen value with a type number, and its fields are its schema
+(``schema/forms.py``). ``encode`` and ``decode_message`` are the only entry points. Objects that are hashed or signed
+(blocks, votes, batches) travel as bytes, so that the receiver hashes exactly what was sent.
 """
 
 from __future__ import annotations

@@ -1,10 +1,9 @@
-"""What a node asks its disk to keep.
+"""The records that a node writes to its disk.
 
-Records are written in the order in which they were asked for, and a disk never holds one without all those before it.
-Only an own vote must be durable before what follows it leaves the node (``must_be_durable``): then everything that the
-vote promises, its block and batches, or the certificate that it rests on, is durable too, for it came before. All
-other records may be written a little later, with the next vote or after ``LAZY_MS``: what they say can be had again,
-from the votes and from the peers.
+Records are written in order, and a disk never holds one without all earlier ones. Only the node's own vote must be
+durable before later messages are sent (``must_be_durable``). The block, batches or certificate that the vote depends on
+were written earlier, so they are then durable too. Other records may be written with the next vote or after
+``LAZY_MS``, because they can be recovered from the votes and from peers.
 """
 
 from __future__ import annotations

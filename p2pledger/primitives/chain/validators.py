@@ -1,4 +1,4 @@
-"""The validators of one epoch, and the quorum arithmetic that all safety rests on.
+"""The validator set of one epoch, and the quorum arithmetic on which safety depends.
 
 With total weight W, up to f = floor((W - 1) / 3) may be faulty. A quorum is floor(2 W / 3) + 1: any two quorums share
 more than f, so at least one honest validator is in both; and W - f is always at least a quorum, so the honest ones

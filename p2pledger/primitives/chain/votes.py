@@ -1,4 +1,4 @@
-"""Votes and certificates: who agreed to what, and the proof that enough did (docs/reference/protocol/consensus.md)."""
+"""Votes, and the certificates that prove a quorum of them (docs/reference/protocol/consensus.md)."""
 
 from __future__ import annotations
 

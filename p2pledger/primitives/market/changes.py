@@ -1,6 +1,7 @@
-"""What a proposal can change (docs/operating/governance.md). A change is the canonical array `[code, field, ...]`.
+"""The changes that a proposal can make (docs/operating/governance.md).
 
-None of them names a holding or a block: that is why no vote undoes what is final.
+A change is the canonical array `[code, field, ...]`. None refers to a holding or a block, so no vote can undo a final
+result.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a field takes, in words: for help, refusals and the reference of the operations."""
+"""Describes the values that a field accepts, for help texts, error messages and the operations reference."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Operations as people write and read them: each field as a text, by its form.
+"""Parses and formats operations as text, field by field according to their schemas.
 
-The command line, scenario files and views all speak through here, so that a value is written the same way everywhere:
+The command line, scenario files and views all use this module, so that a value is written the same way everywhere:
 
     account        a name that is known, or 64 hexadecimal digits
     asset          CNY@ICBC                 register    CSDC            instrument   DE0005140008
@@ -12,15 +12,15 @@ The command line, scenario files and views all speak through here, so that a val
     policy         2 of KEY, KEY:3 version 4 (weights and versions of 1 may be left out)
     operation      its name, such as set_hold
 
-A list is a list, or a text whose items are parted by commas (records: by semicolons). A record is a table of its
+A list is a list, or a text whose items are separated by commas (records: by semicolons). A record is a table of its
 fields, a list of them in order, or a text: `giver=alice,taker=bob,...` or `alice,bob,...`. Records of days and times
 alone are written as such, with blanks inside them and commas between them: `2026-12-24 12:30, 2026-12-31 12:30`; what
 has a default may be missing at their end. Lists and tables may be JSON. Where a list has to ascend, it is put in order.
 What comes from a program may be an integer (of smallest units, milliseconds, days since 1970-01-01), bytes, or true and
-false. Where people may have meant another thing by such a number, ``Names.say`` hears what it was taken for.
+false. Where people may have meant another thing by such a number, ``Names.say`` reports how it was read.
 
 A field that is left out is absent where it may be, else the default of its attribute; one salt serves all fields that
-ask for one. Everything wrong is an InvalidInput that names the field.
+ask for one. Every error is an InvalidInput that names the field.
 """
 
 from __future__ import annotations

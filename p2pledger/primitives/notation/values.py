@@ -1,4 +1,4 @@
-"""One value of a field as people write it and read it. Lists, records and operations: ``operations.py``."""
+"""Parses and formats a single field value. Lists, records and operations are in ``operations.py``."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""What a node tells about limits and committed positions, and its answer to pre-trade checks
-(docs/market/credit-limits.md)."""
+"""Responses about credit limits, committed positions and pre-trade checks (docs/market/credit-limits.md)."""
 
 from __future__ import annotations
 

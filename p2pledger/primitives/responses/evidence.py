@@ -1,4 +1,4 @@
-"""The statement of the view about double signing (``validators/evidence_view.py``)."""
+"""The response of the view about double signing."""
 
 from __future__ import annotations
 

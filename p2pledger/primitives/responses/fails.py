@@ -1,4 +1,4 @@
-"""Statements of the views about late trades (``fails/views.py``). Amounts are in smallest units."""
+"""Responses of the views about settlement fails. Amounts are in smallest units."""
 
 from __future__ import annotations
 

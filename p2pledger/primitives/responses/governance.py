@@ -1,4 +1,4 @@
-"""What a node tells about proposals and about the rules in force (docs/operating/governance.md)."""
+"""Responses about proposals and the rules in force (docs/operating/governance.md)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What the index of a node keeps of each final block, and what it answers (docs/reference/protocol/queries.md).
+"""The index's records of each final block, and its responses (docs/reference/protocol/queries.md).
 
-An *entry* says one thing that happened to an account: units moved, or a dealing (an instruction, offer, payment, escrow
-or order) changed. It names its transaction by its number in the block, from 1 on; 0 is what fell due.
+An *entry* is one event of an account: a movement of units, or a change to an instruction, offer, payment, escrow or
+regulatory order. It identifies its transaction by its position in the block, counted from 1; 0 means a scheduled task.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a node tells about posted drafts and key recovery (docs/integrating/keys.md)."""
+"""Responses about posted drafts and key recovery (docs/integrating/keys.md)."""
 
 from __future__ import annotations
 

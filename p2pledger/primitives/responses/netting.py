@@ -1,4 +1,4 @@
-"""Statements about netting (``netting/views.py``). Amounts are in smallest units, times in ms."""
+"""Responses of the netting views. Amounts are in smallest units, times in milliseconds."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What a node answers to the questions of a client (docs/reference/protocol/queries.md): one record for each kind.
+"""Responses to the queries of a client, one record for each kind (docs/reference/protocol/queries.md).
 
-The node makes them (``network/queries.py``), the client gets them (``api/questions.py``); their fields are the array
-between the two. Views have answers of their own, whose bytes are versioned: ``views.py``.
+The node builds them (``network/queries.py``) and the client decodes them (``api/queries.py``). Their fields are the
+array on the wire. Views have versioned responses of their own, in ``views.py``.
 """
 
 from __future__ import annotations

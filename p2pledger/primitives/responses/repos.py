@@ -1,4 +1,4 @@
-"""What the views ``repos`` and ``repo`` answer. Amounts are in smallest units."""
+"""Responses of the views ``repos`` and ``repo``. Amounts are in smallest units."""
 
 from __future__ import annotations
 

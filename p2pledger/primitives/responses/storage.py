@@ -1,4 +1,4 @@
-"""What a node answers about what it keeps: heights, snapshots and turns (docs/operating/storage.md)."""
+"""Responses about a node's stored heights, snapshots and validator-set proofs (docs/operating/storage.md)."""
 
 from __future__ import annotations
 

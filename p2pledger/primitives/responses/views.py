@@ -1,7 +1,7 @@
-"""Statements: what a node answers who is asked for a view of the market (``overview/views.py``).
+"""Responses of the views of the market.
 
-Each is a frozen dataclass whose fields are its array on the wire, behind its version (``schema/forms.py``;
-docs/reference/protocol/queries.md). Amounts are in smallest units, times are milliseconds.
+Each is a frozen dataclass, encoded as an array of its version and its fields (``schema/forms.py``;
+docs/reference/protocol/queries.md). Amounts are in smallest units, times in milliseconds.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Amounts of an asset as people write them: whole units with decimals. The ledger counts smallest units.
+"""Parses and formats amounts of an asset as decimal numbers. The ledger counts smallest units.
 
-A point stands before the decimals; commas, spaces and apostrophes may part thousands. ``150 units`` are smallest units,
-whatever the asset. What may mean two amounts, such as 1,5 or 1.000, is refused.
+The decimal separator is a point; commas, spaces and apostrophes may group thousands. ``150 units`` means smallest units
+of any asset. Ambiguous amounts, such as 1,5 or 1.000, are refused.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Days and moments as people write them (ISO 8601), in plain integers: the ledger has no calendar but its own.
+"""Converts between ISO 8601 dates and times and the ledger's integers, without the system's calendar.
 
 A day counts from 1970-01-01 in the Gregorian calendar; a moment is milliseconds since then, UTC, without leap seconds.
 Years are 1970 to 9999. Years are counted here from March, so that the odd day of a leap year is the last of its year,

@@ -1,7 +1,7 @@
-"""Answers as people and notebooks see them: bytes as names or digits, records as tables.
+"""Formats responses for terminals and notebooks: bytes as names or digits, records as tables.
 
-Others have written names, references and reasons. Here they stay text: nothing in them is markup, and nothing turns or
-breaks a line.
+Names, references and reasons are untrusted input. They are escaped, so that they cannot add markup, change the text
+direction or break a line.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Rates of interest as people write them, such as ``3.125%`` or ``-0.2%``, in plain integers.
+"""Parses and formats interest rates, such as ``3.125%`` or ``-0.2%``, with integer arithmetic.
 
 A rate counts billionths, so that 1% is 10,000,000. Operations have no negative numbers: what is encoded is the rate
 plus ``NO_RATE``.

@@ -1,12 +1,11 @@
-"""Tables that people save as text, from whatever spreadsheet or program, read by the names of their columns.
+"""Reads CSV and similar tables from any spreadsheet or program, by column name.
 
-Cells are parted by commas, semicolons, tabs or bars, with quotes or without. The header is the first line that names
-all columns that are asked for, in any order, letter case and spacing. What stands above it, such as a title, is no part
-of the table; nor are other columns, and empty rows. A row that ends early, or goes on behind the last column, is
-refused with its line: its cells may stand under the wrong names.
+Cells are separated by commas, semicolons, tabs or bars, with or without quotes. The header is the first line that names
+all requested columns, in any order, letter case and spacing. Lines above it, other columns and empty rows are ignored.
+A row with too few or too many cells is refused with its line number, because its cells may be in the wrong columns.
 
-Numbers come out plain: ``1,050.25`` as ``1050.25``, ``871.0`` as ``871``. Whether a file has a point or a comma before
-its decimals is asked of all its numbers, as 11,885 alone may mean two things; where they do not say, it is refused.
+Numbers are normalised: ``1,050.25`` to ``1050.25``, ``871.0`` to ``871``. The decimal separator is inferred from all
+numbers in the file, since 11,885 alone is ambiguous. If they do not decide it, the file is refused.
 """
 
 from __future__ import annotations

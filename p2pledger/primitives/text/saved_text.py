@@ -1,11 +1,10 @@
-"""The text of a file that people save: the one way in for scenarios, manifests, tables, keys and proposals.
+"""Decodes user-edited text files. It is the only entry point for scenarios, manifests, tables, keys and proposals.
 
-Editors, spreadsheets and Windows save the same text in different bytes. What a file says of itself is believed: a
-byte-order mark, or the zero bytes that only UTF-16 has between letters. All else is UTF-8. Line ends of every system
-become ``\\n``, and spaces that do not break plain ones. The code page of an older system cannot be told from another
-one, so the file is refused, with the line and what to do: a name that is guessed wrong would be somebody else's.
+The encoding is detected from a byte-order mark, or from the zero bytes of UTF-16; otherwise it is UTF-8. All line ends
+become ``\n``, and non-breaking spaces become plain ones. Legacy code pages cannot be distinguished, and a wrong guess
+could change a name, so such a file is refused with the line number and a hint.
 
-Errors are of the kind that the caller names: a bad configuration is told apart from other input by its exit code.
+The caller chooses the error class, so that bad configuration has its own exit code.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What all that people type has in common, before it is a number, a day or an amount.
+"""Normalises typed input before it is parsed as a number, a date or an amount.
 
-Chinese and Japanese keyboards write digits and signs in full width, word processors a long minus, web pages spaces that
-do not break. All of these are as good as the plain ones.
+Full-width digits and signs from Chinese and Japanese keyboards, typographic minus signs and non-breaking spaces are
+accepted like their ASCII equivalents.
 """
 
 from __future__ import annotations

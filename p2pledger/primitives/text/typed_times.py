@@ -1,8 +1,8 @@
-"""Days, moments, times of day, weekdays and offsets from UTC as people type them.
+"""Parses typed dates, timestamps, times of day, weekdays and UTC offsets.
 
-Each function takes a text, or a number that a program gives, and a listener. What can mean one thing only is taken.
-What may mean two things is refused, by a ValueError that names them. Numbers are how the ledger stores these values;
-few people know how it counts, so whoever types one is told through ``say`` what it was taken for:
+Each function takes a text, or a number that a program gives, and a callback. Ambiguous input raises a ValueError that
+names both meanings. The ledger stores these values as numbers, but few users know its units, so ``say`` reports how a
+typed number was read:
 
     read_day            2026-03-02, 2026/3/2, 20260302                 days since 1970-01-01
     read_time           2026-03-02T10:00+08:00, 2026-03-02 02:00 UTC   milliseconds since 1970-01-01 UTC

@@ -10,3 +10,10 @@ executes them again with the same core, and keeps what they did by account, by r
     __main__.py    the process
     beside.py      how a node starts it, and starts it again
 """
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

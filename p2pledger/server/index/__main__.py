@@ -1,6 +1,6 @@
 """``python -m p2pledger.server.index DIRECTORY``: the index of the node of this directory, which runs.
 
-A node starts it (``beside.py``). It tells one JSON object on its output: {"port": 40123}, or {"error": "...", "code":
+A node starts it (``launcher.py``). It tells one JSON object on its output: {"port": 40123}, or {"error": "...", "code":
 "..."} where it could not begin or go on. When its input ends, the node is gone, and it ends.
 """
 
@@ -27,7 +27,7 @@ from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis, loa
 from p2pledger.server.index.follower import Follower
 from p2pledger.server.index.service import Service
 from p2pledger.storage.errors import DamagedStore
-from p2pledger.storage.finals import Finals
+from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import INDEX_FILE, Index, remove_index
 
 __all__ = ["main"]

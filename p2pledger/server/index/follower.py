@@ -26,7 +26,7 @@ from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
 from p2pledger.primitives.responses.history import History
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, ServerConfig
 from p2pledger.storage.errors import SnapshotFailed
-from p2pledger.storage.finals import Finals
+from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import Index
 from p2pledger.storage.snapshots import Snapshots
 

@@ -27,7 +27,7 @@ from p2pledger.primitives.responses.history import Moment
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
-from p2pledger.storage.finals import Finals
+from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index_reader import IndexReader
 from p2pledger.storage.snapshots import Snapshots
 

@@ -45,7 +45,7 @@ from p2pledger.primitives.responses.queries import Reply, ViewAnswer
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.server.index.follower import Follower
 from p2pledger.server.index.past import NotKept, Past
-from p2pledger.storage.finals import Finals
+from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import Index
 
 __all__ = ["Service"]

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
 from p2pledger.demo.venues import plan
-from p2pledger.web.beside import address_in
+from p2pledger.web.launcher import address_in
 from tests.web.browser.conftest import Page, chromium
 from tests.web.conftest import Web
 

@@ -1,0 +1,482 @@
+"""A client's queries about the final state (docs/reference/protocol/queries.md)."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+import trio
+
+from p2pledger.api.arguments import checked
+from p2pledger.api.connection import Connection, RequestFailed
+from p2pledger.network.transport import Session
+from p2pledger.primitives.chain.capacity import Capacity
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
+from p2pledger.primitives.responses.evidence import EvidenceList
+from p2pledger.primitives.responses.fails import FailRules, Penalties
+from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, Rulebook
+from p2pledger.primitives.responses.history import IndexAnswer
+from p2pledger.primitives.responses.keys import DraftLine, DraftList, Recovery
+from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, Losses, NettingMarket
+from p2pledger.primitives.responses.queries import (
+    AssetsAnswer,
+    BatchAnswer,
+    BlockAnswer,
+    ForkLine,
+    HeadAnswer,
+    HoldersAnswer,
+    HoldingsAnswer,
+    LookupAnswer,
+    NodeStatus,
+    PartyAnswer,
+    ProofsAnswer,
+    Reply,
+    RowAnswer,
+    RowsAnswer,
+    SimulationAnswer,
+    SupplyAnswer,
+    TransactionsAnswer,
+    ViewAnswer,
+)
+from p2pledger.primitives.responses.repos import Repos
+from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
+from p2pledger.primitives.responses.views import (
+    Actions,
+    Beneficiaries,
+    Breaks,
+    Contracts,
+    Decision,
+    Directory,
+    Forecast,
+    Income,
+    InstructionList,
+    InstructionReasons,
+    InstructionStatement,
+    Investor,
+    MoneySupply,
+    OrderList,
+    OrderRecords,
+    Positions,
+    Readers,
+    ReasonList,
+    Settled,
+    Shortages,
+    Signers,
+    Tasks,
+    VenueReport,
+    unpack,
+)
+from p2pledger.primitives.schema.field_types import Account, AssetName, Digest, Reference
+from p2pledger.primitives.text.display import html_of
+
+__all__ = ["Questions", "Viewed"]
+
+_T = TypeVar("_T")
+_ReplyT = TypeVar("_ReplyT", bound=Reply)
+
+
+@dataclass(frozen=True, slots=True)
+class Viewed(Generic[_T]):
+    """A statement about the state after the block of ``height``, whose root it was read under.
+
+    ``time_ms``: of the block, where an earlier state was asked for.
+    """
+
+    height: int
+    state_root: bytes
+    statement: _T
+    time_ms: int = 0
+
+    def _repr_html_(self) -> str:
+        return f"{html_of(self.statement)}<p>at height {self.height:,}</p>"
+
+
+class Questions(Connection):
+    """What a client may ask."""
+
+    def __init__(self, session: Session, genesis: Genesis) -> None:
+        super().__init__(session, genesis)
+        self._viewing = trio.Lock()
+
+    @checked
+    async def query(self, kind: str, *arguments: Value) -> tuple[Value, ...]:
+        """The raw result of a query (docs/reference/protocol/queries.md). RequestFailed with the node's code and
+        sentence."""
+        await self._wake()
+        answer = await self._answer(self._ask(Query, kind, arguments))
+        if not isinstance(answer, Answer):
+            raise self._broken("a query was answered with something else")
+        if answer.code:
+            sentence = answer.result[0] if answer.result and type(answer.result[0]) is str else f"query {kind} failed"
+            raise RequestFailed(sentence, code=answer.code)
+        return answer.result
+
+    async def _reply(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
+        """The answer of this kind to the question of this name."""
+        return _read(kind, name, await self.query(name, *arguments))
+
+    async def status(self) -> NodeStatus:
+        """Where the node stands."""
+        return await self._reply(NodeStatus, "status")
+
+    @checked
+    async def holdings(self, account: Account) -> HoldingsAnswer:
+        """What an account (32 bytes) holds."""
+        return await self._reply(HoldingsAnswer, "holdings", account)
+
+    @checked
+    async def holders(self, asset: AssetName, *, after: bytes = b"", limit: int = 1_000) -> HoldersAnswer:
+        """Who holds an asset (16 bytes), ordered by account; ``after`` the last account of the page before."""
+        return await self._reply(HoldersAnswer, "holders", asset, after, limit)
+
+    @checked
+    async def assets(self, *, after: bytes = b"", limit: int = 1_000) -> AssetsAnswer:
+        """All assets, ordered by identifier; ``after`` the last one of the page before."""
+        return await self._reply(AssetsAnswer, "assets", after, limit)
+
+    @checked
+    async def party(self, account: Account) -> PartyAnswer:
+        """Who stands behind an account."""
+        return await self._reply(PartyAnswer, "party", account)
+
+    @checked
+    async def block(self, height: int) -> BlockAnswer:
+        """The final block of a height."""
+        return await self._reply(BlockAnswer, "block", height)
+
+    @checked
+    async def batch(self, digest: Digest) -> bytes:
+        """A signed batch by its digest."""
+        return (await self._reply(BatchAnswer, "batch", digest)).batch
+
+    @checked
+    async def transactions(
+        self, height: int, identifiers: Sequence[Digest] = (), *, first: int = 0
+    ) -> TransactionsAnswer:
+        """Transactions of a final block with their receipts: those of these identifiers, or all that this client may
+        read; ``first`` the ``next`` of the page before."""
+        self.check_loop()
+        async with self._viewing:
+            return await self._reply(TransactionsAnswer, "transactions", height, first, tuple(identifiers))
+
+    @checked
+    async def lookup(self, transactions: Sequence[tuple[int, Digest]]) -> LookupAnswer:
+        """What is remembered of transactions, given as (valid_until, id), at most 4,096."""
+        return await self._reply(LookupAnswer, "lookup", tuple(tuple(pair) for pair in transactions))
+
+    @checked
+    async def simulate(self, transaction: bytes) -> SimulationAnswer:
+        """What a signed transaction would come to if it were executed next. Nothing is kept."""
+        return await self._reply(SimulationAnswer, "simulate", transaction)
+
+    async def check_trades(
+        self, venue: Account, accounts: Sequence[Account], assets: Sequence[AssetName], amounts: Sequence[int]
+    ) -> ChecksAnswer:
+        """Pre-trade checks: whether each account can give this amount of this asset at a venue. Advice, not a promise.
+
+        The three columns have the same length, 1 to 256. Amounts are in smallest units. Each check is answered alone.
+        """
+        try:
+            count = len(accounts)
+            columns = b"".join(accounts), b"".join(assets), struct.pack(f">{count}Q", *amounts)
+            fits = {len(venue), *map(len, accounts)} == {32} and set(map(len, assets)) == {16} and len(assets) == count
+        except (TypeError, struct.error):
+            fits = False
+        if not fits or count > MOST_CHECKS:
+            raise RequestFailed(
+                "check_trades cannot use these arguments",
+                why=f"it takes a venue and three columns of the same length, 1 to {MOST_CHECKS}",
+                hint="Accounts have 32 bytes and assets 16; amounts are integers from 0 to 2^64 - 1",
+                code="bad_arguments",
+            )
+        answer = await self._reply(ChecksAnswer, "check", venue, *columns)
+        if (len(answer.verdicts), len(answer.amounts)) != (count, 8 * count):
+            raise self._broken(f"{count} checks were answered with columns of another length")
+        return answer
+
+    @checked
+    async def row(self, table: int, key: bytes) -> RowAnswer:
+        """A row of the newest certified state, or its absence, with the proof."""
+        return await self._reply(RowAnswer, "row", int(table), key)
+
+    @checked
+    async def rows(self, table: int, *, after: bytes = b"", limit: int = 1_000) -> RowsAnswer:
+        """Rows of a table of the final state, by key; ``after`` the last key of the page before. Without proof."""
+        return await self._reply(RowsAnswer, "rows", int(table), after, limit)
+
+    @checked
+    async def proofs(self, rows: Sequence[tuple[int, bytes]]) -> ProofsAnswer:
+        """Proofs of up to 16 rows (table, key), each present or absent, all in the newest certified state."""
+        answer = await self._reply(ProofsAnswer, "proofs", tuple((int(table), key) for table, key in rows))
+        if len(answer.proofs) != len(rows):
+            raise self._broken(f"a query for {len(rows)} proofs was answered with {len(answer.proofs)}")
+        return answer
+
+    async def head(self) -> HeadAnswer:
+        """The chain that the node follows now, final or not."""
+        return await self._reply(HeadAnswer, "head")
+
+    async def forks(self) -> tuple[ForkLine, ...]:
+        """The last reorganisations of the node, newest last."""
+        return tuple([_read(ForkLine, "forks", line) for line in await self.query("forks")])
+
+    async def storage(self) -> StorageAnswer:
+        """From which height on the node keeps blocks, and which snapshots it offers."""
+        return await self._reply(StorageAnswer, "storage")
+
+    @checked
+    async def turns(self, epoch: int) -> TurnsAnswer:
+        """Proofs of the validators from an epoch (2 or later) on, up to 64. RequestFailed ``no_turns``."""
+        return await self._reply(TurnsAnswer, "turns", epoch, 1)
+
+    @checked
+    async def snapshot_chunk(self, height: int, cursor: int = 0) -> ChunkAnswer:
+        """A chunk of the snapshot of a height; ``cursor`` is that of the answer before."""
+        self.check_loop()
+        async with self._viewing:
+            return await self._reply(ChunkAnswer, "snapshot", height, cursor)
+
+    async def index_port(self) -> int:
+        """Where the index of the node listens, on the node's host; ``api/index.py`` talks to it.
+
+        RequestFailed ``no_index`` where it has none, ``index_starting`` where it will.
+        """
+        return (await self._reply(IndexAnswer, "index")).port
+
+    async def supply(self) -> SupplyAnswer:
+        """Issued, redeemed and held, for each asset, and what does not add up."""
+        self.check_loop()
+        async with self._viewing:
+            return await self._reply(SupplyAnswer, "supply")
+
+    # --- views of the market, each one consistent read ----------------------------------------------------------------
+
+    @checked
+    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+        """The statement of this kind that the view ``name`` gives. RequestFailed with the node's code and sentence.
+
+        A node works out one view at a time for each client: tasks that ask at once wait for each other.
+        """
+        self.check_loop()
+        async with self._viewing:
+            answer = await self._reply(ViewAnswer, "view", name, arguments)
+        return Viewed(answer.height, answer.state_root, unpack(kind, answer.statement))
+
+    async def capacity(self) -> Viewed[Capacity]:
+        """What a block may hold, the parameters that a vote may change, and the state of elastic capacity."""
+        return await self.view(Capacity, "capacity")
+
+    @checked
+    async def positions(self, subject: Account) -> Viewed[Positions]:
+        """The holdings of an account, or of all accounts of a party, by bucket, with the orders that reach them."""
+        return await self.view(Positions, "positions", subject)
+
+    @checked
+    async def investor(self, reader: Account, party: Account) -> Viewed[Investor]:
+        """An investor over all registers. ``reader`` is the account as which this client, by its key, may look."""
+        return await self.view(Investor, "investor", reader, party)
+
+    @checked
+    async def beneficiaries(self, reader: Account, account: Account, asset: AssetName) -> Viewed[Beneficiaries]:
+        """Who stands behind an omnibus holding, for those who may know it."""
+        return await self.view(Beneficiaries, "look_through", reader, account, asset)
+
+    @checked
+    async def instruction(self, identifier: Reference) -> Viewed[InstructionStatement]:
+        """One instruction with its statuses, codes, moments and legs."""
+        return await self.view(InstructionStatement, "instruction", identifier)
+
+    @checked
+    async def instructions(
+        self, party: Account = b"", *, after: bytes = b"", limit: int = 100
+    ) -> Viewed[InstructionList]:
+        """Instructions by identifier: of a party (32 bytes), or all of them."""
+        return await self.view(InstructionList, "instructions", party, after, limit)
+
+    @checked
+    async def instruction_reasons(self, identifier: Reference) -> Viewed[InstructionReasons]:
+        """One instruction as ``instruction`` tells it; why it is where it is, for each side, and who lacks what."""
+        return await self.view(InstructionReasons, "instruction_reasons", identifier)
+
+    @checked
+    async def instruction_list(
+        self, party: Account = b"", *, by: Account = b"", reference: str = "", after: bytes = b"", limit: int = 100
+    ) -> Viewed[ReasonList]:
+        """Instructions by identifier, each with why it is where it is: those in which ``party`` takes part, that ``by``
+        made, and that have this reference; without any of these all."""
+        return await self.view(ReasonList, "instruction_list", party, by, reference, after, limit)
+
+    @checked
+    async def forecast(self, identifier: Reference) -> Viewed[Forecast]:
+        """What settling an instruction at its time would give; of a locked one, what it will give, save an order."""
+        return await self.view(Forecast, "forecast", identifier)
+
+    @checked
+    async def tasks(self, party: Account) -> Viewed[Tasks]:
+        """What waits for a party: affirmations, holds, payments, with their deadlines."""
+        return await self.view(Tasks, "tasks", party)
+
+    async def money_supply(self) -> Viewed[MoneySupply]:
+        """All money: issued, attested, circulating; mirrors are shown and do not count."""
+        return await self.view(MoneySupply, "money_supply")
+
+    @checked
+    async def venue_report(self, venue: Account, *, after: bytes = b"", limit: int = 100) -> Viewed[VenueReport]:
+        """What became of a venue's instructions: counts of all, and a page of lines."""
+        return await self.view(VenueReport, "venue_report", venue, after, limit)
+
+    @checked
+    async def orders(self, *, after: bytes = b"") -> Viewed[OrderList]:
+        """The orders of authority by identifier, a page of up to 1,000."""
+        return await self.view(OrderList, "orders", after)
+
+    @checked
+    async def order_records(self, *, after: bytes = b"") -> Viewed[OrderRecords]:
+        """The orders of authority as ``orders`` tells them, with what a release lifted."""
+        return await self.view(OrderRecords, "order_records", after)
+
+    @checked
+    async def proposals(self, *, after: int = 0) -> Viewed[Proposals]:
+        """Proposals and decrees after this number: a page of up to 1,000."""
+        return await self.view(Proposals, "proposals", after)
+
+    @checked
+    async def proposal(self, number: int = 0, *, identifier: bytes = b"") -> Viewed[ProposalStatement]:
+        """One proposal with its options and votes, by its number or by its identifier."""
+        return await self.view(ProposalStatement, "proposal", number, identifier)
+
+    async def rulebook(self) -> Viewed[Rulebook]:
+        """All rules in force."""
+        return await self.view(Rulebook, "rulebook")
+
+    @checked
+    async def limits(self, party: Account = b"", *, after: bytes = b"") -> Viewed[Limits]:
+        """Limits and committed positions that a party has or has granted, or all: a page of up to 1,000."""
+        return await self.view(Limits, "limits", party, after)
+
+    @checked
+    async def breaks(self, asset: AssetName = b"", *, with_closed: bool = False) -> Viewed[Breaks]:
+        """Mirrors (one, or all) that do not hold what their registers outside do; ``with_closed``: or did not."""
+        return await self.view(Breaks, "breaks", asset, with_closed)
+
+    @checked
+    async def evidence(self, *, after: bytes = b"") -> Viewed[EvidenceList]:
+        """The validators that were reported for signing twice: a page of up to 1,000."""
+        return await self.view(EvidenceList, "evidence", after)
+
+    @checked
+    async def actions(self, asset: AssetName) -> Viewed[Actions]:
+        """The corporate actions of an asset: what it pays to whom, when, and what happens next."""
+        return await self.view(Actions, "actions", asset)
+
+    @checked
+    async def income(self, party: Account) -> Viewed[Income]:
+        """What the accounts of a party are due from corporate actions that are announced and not paid yet."""
+        return await self.view(Income, "income", party)
+
+    @checked
+    async def netting(self, market: str) -> Viewed[NettingMarket]:
+        """The netting terms of a market, its newest cycles, and its members with their caps and cover."""
+        return await self.view(NettingMarket, "netting", market)
+
+    @checked
+    async def cycle_nets(
+        self, market: str, cycle: int = 0, *, party: bytes = b"", after: bytes = b""
+    ) -> Viewed[CycleNets]:
+        """Gross and net of a cycle by asset and account, a page of up to 5,000. Cycle 0 is the newest."""
+        return await self.view(CycleNets, "cycle_nets", market, cycle, party, after)
+
+    @checked
+    async def cycle_legs(
+        self, market: str, cycle: int = 0, *, removed: bool = False, after: bytes = b""
+    ) -> Viewed[CycleLegs]:
+        """The legs of a cycle, or only those that it removed, a page of about 1,000."""
+        return await self.view(CycleLegs, "cycle_legs", market, cycle, int(removed), after)
+
+    @checked
+    async def losses(self, market: str, member: Account) -> Viewed[Losses]:
+        """The claims on a member that did not perform, and what its cover paid of them."""
+        return await self.view(Losses, "losses", market, member)
+
+    @checked
+    async def repos(self, party: Account, *, after: bytes = b"") -> Viewed[Repos]:
+        """A page of a party's master agreements with their open repos; ``after`` is ``more`` of the page before."""
+        return await self.view(Repos, "repos", party, after)
+
+    @checked
+    async def repo(self, repo: Reference) -> Viewed[Repos]:
+        """One repo or pledge, ended or not, with its master agreement."""
+        return await self.view(Repos, "repo", repo)
+
+    @checked
+    async def contracts(self, party: Account) -> Viewed[Contracts]:
+        """The contracts of a party's accounts that have not ended, the next to be due first, up to 1,000."""
+        return await self.view(Contracts, "contracts", party)
+
+    @checked
+    async def contract(self, contract: Reference) -> Viewed[Contracts]:
+        """One contract, ended or not."""
+        return await self.view(Contracts, "contract", contract)
+
+    @checked
+    async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:
+        """What instructions, escrows, payments and crossings moved in the block of a height, a page of up to 1,000."""
+        return await self.view(Settled, "settled", height, skip)
+
+    @checked
+    async def fail_rules(self, calendar: str) -> Viewed[FailRules]:
+        """What a late trade costs in a market, how often it is tried again, and when it is bought in."""
+        return await self.view(FailRules, "fail_rules", calendar)
+
+    @checked
+    async def penalties(self, party: Account, *, after: bytes = b"") -> Viewed[Penalties]:
+        """The penalties that a party pays or gets, and those on trades that it instructed, a page of up to 1,000."""
+        return await self.view(Penalties, "penalties", party, after)
+
+    @checked
+    async def posted_draft(self, draft: Digest) -> Viewed[DraftLine]:
+        """A draft on the ledger, with who has signed it and who is missing."""
+        return await self.view(DraftLine, "posted_draft", draft)
+
+    @checked
+    async def posted_drafts(self, party: Account, *, after: bytes = b"") -> Viewed[DraftList]:
+        """A page of the drafts that a party has posted or is asked to sign."""
+        return await self.view(DraftList, "posted_drafts", party, after)
+
+    @checked
+    async def recovery(self, account: Account) -> Viewed[Recovery]:
+        """The keys of an account, its guardians, and its latest recovery."""
+        return await self.view(Recovery, "recovery", account)
+
+    @checked
+    async def shortages(self, operations: Sequence[bytes]) -> Viewed[Shortages]:
+        """Who lacks what for these operations (canonical arrays) in one transaction, as the state is now."""
+        return await self.view(Shortages, "shortages", tuple(operations))
+
+    @checked
+    async def explain(self, who: Account, operation: int, asset: AssetName = b"", amount: int = 0) -> Viewed[Decision]:
+        """Whether an account's party may do an operation (its code), and which rule says so."""
+        return await self.view(Decision, "explain", who, operation, asset, amount)
+
+    @checked
+    async def directory(self, *, after: bytes = b"") -> Viewed[Directory]:
+        """Parties and their accounts, a page of them."""
+        return await self.view(Directory, "directory", after)
+
+    async def readers(self) -> Viewed[Readers]:
+        """Whether everybody reads everything in this network, and who has decided what about that."""
+        return await self.view(Readers, "readers")
+
+    @checked
+    async def signers(self, operations: Sequence[bytes]) -> Viewed[Signers]:
+        """Which accounts have to sign these operations (canonical arrays), as the state is now."""
+        return await self.view(Signers, "signers", tuple(operations))
+
+
+def _read(kind: type[_ReplyT], name: str, values: Value) -> _ReplyT:
+    return kind.read(Fields(values, what=f"answer to {name}", count=len(kind.form)))

@@ -1,0 +1,179 @@
+"""Saves and restores a running cluster: blocks, votes, clocks, faults, and the state of its clients.
+
+All nodes are closed at one final height, and opened again, in the same processes, on the files that they had or on
+those of a snapshot (``snapshots.py``). One node never goes back alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence, Set
+from contextlib import suppress
+from typing import Final, TypeVar
+
+import trio
+
+from p2pledger.api.client import Client
+from p2pledger.cluster.consortium import load_node_key
+from p2pledger.cluster.node import Node, NodeFailed
+from p2pledger.cluster.nodes import Nodes
+from p2pledger.cluster.snapshots import Snapshot, World, prepare, put_back, refuse_name, take, unnamed, world_of
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.server.running import Standing
+
+__all__ = ["Worlds"]
+
+_T = TypeVar("_T")
+_REST_S: Final = 60.0
+"""Time in which the nodes have to come to rest."""
+_LOOK_S: Final = 0.005
+"""Between two looks at nodes that are coming to rest."""
+_CLOSE_S: Final = 10.0
+"""Time in which a node has to close its files, before it is killed."""
+
+
+class Worlds:
+    """``clients``: those that are told; ``follow`` looks after a node that was started anew."""
+
+    def __init__(self, nodes: Nodes, clients: Set[Client], follow: Callable[[Node], None]) -> None:
+        self._nodes = nodes
+        self._clients = clients
+        self._follow = follow
+        self._common_heights: dict[str, int] = {}
+        """Snapshot -> up to which height its past is that of the present: clients may believe what they heard of it."""
+
+    async def keep(self, name: str) -> Snapshot:
+        """See ``Cluster.snapshot``."""
+        nodes, directory = self._nodes, self._nodes.directory
+        self._refuse_absent()
+        with trio.CancelScope(shield=True):
+            async with nodes.changing:
+                if name:
+                    refuse_name(directory, name)
+                else:
+                    name = unnamed(directory)
+                try:
+                    standing = await self._close_at_rest()
+                    world = World(standing.height, standing.block, nodes.ahead_ms, nodes.faults)
+                    taken = await trio.to_thread.run_sync(take, directory, nodes.names, name, world)
+                finally:
+                    await self._open([node for node in nodes if node.is_closed])
+        self._common_heights[name] = taken.height
+        return taken
+
+    async def go_back(self, name: str) -> Snapshot:
+        """See ``Cluster.restore``."""
+        nodes, directory = self._nodes, self._nodes.directory
+        found, world = world_of(directory, name)
+        self._refuse_absent()
+        with trio.CancelScope(shield=True):
+            async with nodes.changing:
+                if await self._is_now(world):  # Whoever only looked has changed nothing.
+                    await self._tell_clients(name)
+                    return found
+                await trio.to_thread.run_sync(prepare, directory, nodes.names, name)
+                await _of_all(nodes, _close)
+                try:
+                    await trio.to_thread.run_sync(put_back, directory, nodes.names, name)
+                except P2PLedgerError:
+                    await self._open(nodes)
+                    raise
+                await self._tell_clients(name)
+                nodes.ahead_ms, nodes.faults = world.ahead_ms, world.faults
+                await self._open(nodes)
+        return found
+
+    def _refuse_absent(self) -> None:
+        """BadConfiguration unless all validators are nodes of this directory: one that stayed behind would hold blocks
+        that the others no longer know."""
+        for seat in self._nodes.consortium.genesis.validators:
+            load_node_key(self._nodes.directory, seat)
+
+    async def _is_now(self, world: World) -> bool:
+        nodes = self._nodes
+        if (nodes.ahead_ms, nodes.faults) != (world.ahead_ms, world.faults) or not all(map(_runs, nodes)):
+            return False
+        with suppress(NodeFailed):
+            return _one_of(await _of_all(nodes, Node.standing)) == Standing(world.height, world.block, at_rest=True)
+        return False
+
+    async def _close_at_rest(self) -> Standing:
+        """Closes all nodes at one final height, with nothing on its way.
+
+        An engine that makes blocks all the time never rests: its nodes are closed together, and the lowest one counts.
+        """
+        nodes = self._nodes
+        for node in nodes:
+            if not _runs(node):
+                raise InvalidInput(
+                    f"{node.name} is {node.describe().state}: all nodes have to stand at one height",
+                    hint=f"First: p2pledger cluster restart {node.name}",
+                    code="node_down",
+                )
+        rests = nodes.consortium.genesis.engine == "simplex"
+        with trio.move_on_after(_REST_S):
+            while True:
+                if rests and _one_of(await _of_all(nodes, Node.standing)) is None:
+                    await trio.sleep(_LOOK_S)
+                    continue
+                standings = await _of_all(nodes, Node.close)
+                if not rests or _one_of(standings):
+                    return min(standings, key=lambda standing: standing.height)
+                await nodes.start(nodes.names)  # A transaction came in between.
+        raise P2PLedgerError(
+            f"the nodes did not come to rest within {_REST_S:g} s",
+            why="transactions keep coming, or the network is cut",
+            hint="Stop whoever trades, heal the network, and try again",
+            code="timeout",
+        )
+
+    async def _tell_clients(self, name: str) -> None:
+        common = self._common_heights.get(name, 0)
+        self._common_heights = {one: min(common, height) for one, height in self._common_heights.items()}
+        for client in tuple(self._clients):
+            await client.go_back(common)
+
+    async def _open(self, nodes: Iterable[Node]) -> None:
+        """Starts nodes that are closed, or gone. Clients come back when they want something: there may be many."""
+        for client in self._clients:
+            client.rest()
+        names, gone = [node.name for node in nodes], [node for node in nodes if not node.is_closed]
+        await self._nodes.start(names)
+        for node in gone:
+            self._follow(node)
+
+
+def _runs(node: Node) -> bool:
+    return node.state == "running" and node.is_running and not node.is_paused
+
+
+def _one_of(standings: Sequence[Standing]) -> Standing | None:
+    """Where all stand with nothing unfinished, if they do."""
+    return standings[0] if standings[0].at_rest and len(set(standings)) == 1 else None
+
+
+async def _close(node: Node) -> None:
+    """Whatever it does; what it has not stored yet may be lost."""
+    if _runs(node):
+        with trio.move_on_after(_CLOSE_S), suppress(NodeFailed):
+            await node.close()
+    if not node.is_closed:
+        await node.kill()
+
+
+async def _of_all(nodes: Iterable[Node], ask: Callable[[Node], Awaitable[_T]]) -> list[_T]:
+    """The answers of all nodes, which are asked at once. The first NodeFailed, when all have answered or failed."""
+    found: list[_T] = []
+    failures: list[NodeFailed] = []
+
+    async def tell(node: Node) -> None:
+        try:
+            found.append(await ask(node))
+        except NodeFailed as failure:
+            failures.append(failure)
+
+    async with trio.open_nursery() as nursery:
+        for node in nodes:
+            nursery.start_soon(tell, node)
+    if failures:
+        raise failures[0]
+    return found

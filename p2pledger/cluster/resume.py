@@ -1,0 +1,95 @@
+"""Checks for resuming an existing cluster.
+
+They find whether it matches the requested settings, the time of its ledger, and which nodes a node must wait for.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from p2pledger.cluster.consortium import Consortium, MemberPlan, validator_names
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
+from p2pledger.server.readiness import AGREEING
+from p2pledger.storage.store import newest_block_of
+
+__all__ = ["ledger_ahead_ms", "refuse_conflict", "waits_for"]
+
+_LEAST_AHEAD_MS: Final = 1_000
+"""A block may be a little ahead of the machine's time: clocks differ."""
+
+
+def refuse_conflict(
+    directory: Path,
+    there: Consortium,
+    *,
+    validators: int | Sequence[str] | None,
+    members: Sequence[MemberPlan],
+    profile: str,
+    engine: str,
+    rules: int | None,
+    seed: int | None,
+) -> None:
+    """What is asked for must be what is there: silently going on with something else helps nobody. BadConfiguration."""
+    genesis = there.genesis
+
+    def conflict(what: str, *, why: str = "") -> BadConfiguration:
+        hint = "Leave the option away, or choose a new directory"
+        return BadConfiguration(what, where=str(directory), why=why, hint=hint, code="conflicting_options")
+
+    if validators is not None:
+        names = validator_names(validators) if isinstance(validators, int) else tuple(validators)
+        if set(names) != set(there.validators):
+            raise conflict(f"the cluster has the validators {', '.join(there.validators)}, not {', '.join(names)}")
+    known = {member.name for member in genesis.members}
+    if missing := [plan.name for plan in members if plan.name not in known]:
+        raise conflict(
+            f"the cluster has no member {missing[0]}", why="members stand in the genesis, which never changes"
+        )
+    for what, wanted, has in (
+        ("profile", profile, genesis.profile),
+        ("engine", engine, genesis.engine),
+        ("first rules version", rules, genesis.rules),
+    ):
+        if wanted and wanted != has:
+            raise conflict(f"the cluster has {what} {has}, not {wanted}")
+    if seed is not None and seed != there.seed:
+        raise conflict(f"the cluster was not made from seed {seed}")
+
+
+def ledger_ahead_ms(stores: Iterable[Path]) -> int:
+    """How far the newest final block of these stores is ahead of the machine's time; 0 if it is not.
+
+    It is where the clocks were set ahead, by a scenario or by command. Nobody may have the stores open; one that cannot
+    be read says nothing here, and its node says why when it starts.
+    """
+    newest_ms = 0
+    for store in stores:
+        try:
+            data = newest_block_of(store, name="a cluster that starts")
+        except P2PLedgerError:
+            continue
+        if data is not None:
+            newest_ms = max(newest_ms, Block.decode(data).header.time_ms)
+    ahead_ms = newest_ms - time.time_ns() // 1_000_000
+    return ahead_ms if ahead_ms > _LEAST_AHEAD_MS else 0
+
+
+def waits_for(name: str, genesis: Genesis, absent: Mapping[str, str]) -> str:
+    """Why a node that runs cannot get ready: a sentence; empty if it can.
+
+    ``absent``: those out of its reach, with what they are instead: killed, paused, cut off.
+    """
+    present = [seat for seat in genesis.validators if seat.name not in absent]
+    # As a node judges it for itself: where work or stake decides, one other will do (server/readiness.py).
+    needed = genesis.validator_set.quorum if genesis.engine in AGREEING else 1
+    weight = sum(seat.weight for seat in present)
+    if weight >= needed and (len(present) > 1 or not absent):
+        return ""
+    missing = ", ".join(f"{other} ({state})" for other, state in sorted(absent.items()))
+    enough = f"{weight} of {needed} votes are there" if weight < needed else "it is alone"
+    return f"{name} runs and waits for others, {enough}; missing: {missing}"

@@ -1,0 +1,35 @@
+"""Rate limits for the requests of a peer. A response costs more than a request, which an attacker could exploit.
+
+Each session has a token bucket, and each item served takes one token. Requests over the limit are counted and not
+answered; an honest peer retries or asks another node.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+__all__ = ["Allowance"]
+
+_MOST: Final = 4_096
+_PER_S: Final = 1_024
+
+
+@dataclass(slots=True)
+class Allowance:
+    """Tokens of one session; full at the beginning."""
+
+    refused: int = 0
+    _tokens_ms: int = _MOST * 1_000
+    _at_ms: int = 0
+
+    def take(self, items: int, now_ms: int) -> bool:
+        """Whether so many items may be sent now; at least one is counted."""
+        self._tokens_ms = min(_MOST * 1_000, self._tokens_ms + (now_ms - self._at_ms) * _PER_S)
+        self._at_ms = now_ms
+        cost_ms = max(1, items) * 1_000
+        if cost_ms > self._tokens_ms:
+            self.refused += 1
+            return False
+        self._tokens_ms -= cost_ms
+        return True

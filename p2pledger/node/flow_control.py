@@ -1,0 +1,67 @@
+"""Flow control: limits on block size and on pending transactions, derived from recent throughput.
+
+A block that is slow to execute delays the next view, and a view that lasts too long ends without a final block. A
+transaction that would wait for seconds is better refused at once than queued.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+__all__ = ["Backlog", "BlockRoom"]
+
+_WAIT_MS: Final = 1_000
+"""Time within which what is kept should be final."""
+_YOUNG_MS: Final = 500
+"""While the oldest transaction has waited no longer than this, the node is not behind, whatever has come at once."""
+_SLOT_MS: Final = 2_000
+"""Time over which it is counted how much has got final."""
+_SLOTS: Final = 5
+"""So many slots are remembered; the best one counts."""
+_LEAST_BYTES: Final = 1_048_576
+"""Bytes of transactions that are always kept, also while nothing gets final."""
+
+
+class Backlog:
+    """Whether the transactions of a node's clients wait for too long, so that it should take no more of them."""
+
+    def __init__(self) -> None:
+        self._slots: deque[tuple[int, int]] = deque(maxlen=_SLOTS)
+        """(which slot, bytes that got final in it)"""
+
+    def final(self, size_bytes: int, now_ms: int) -> None:
+        """So many bytes of what this node's clients handed in have got final."""
+        slot = now_ms // _SLOT_MS
+        if self._slots and self._slots[-1][0] == slot:
+            size_bytes += self._slots.pop()[1]
+        self._slots.append((slot, size_bytes))
+
+    def is_too_long(self, waiting_bytes: int, oldest_ms: int, now_ms: int) -> bool:
+        """``waiting_bytes``: the size of those that wait; ``oldest_ms``: when the first of them came."""
+        if waiting_bytes <= _LEAST_BYTES or now_ms - oldest_ms <= _YOUNG_MS:
+            return False
+        first = now_ms // _SLOT_MS - _SLOTS
+        best_bytes = max((size_bytes for slot, size_bytes in self._slots if slot >= first), default=0)
+        return waiting_bytes > best_bytes * _WAIT_MS // _SLOT_MS
+
+
+class BlockRoom:
+    """How many bytes of batches an own block may order: what is executed in a fraction of a view."""
+
+    def __init__(self, most_bytes: int, least_bytes: int, patience_ms: int) -> None:
+        self.size_bytes = self._most_bytes = most_bytes
+        self._least_bytes = least_bytes
+        self._patience_ms = patience_ms
+
+    def resize(self, most_bytes: int, patience_ms: int) -> None:
+        """The parameters may have changed. A node that was not held back uses a greater capacity at once."""
+        self.size_bytes = most_bytes if self.size_bytes == self._most_bytes else min(self.size_bytes, most_bytes)
+        self._most_bytes, self._patience_ms = most_bytes, patience_ms
+
+    def executed(self, size_bytes: int, took_ms: int) -> None:
+        """A block with so many bytes was executed here, its wait for the processor included."""
+        if took_ms > self._patience_ms:
+            self.size_bytes = max(self._least_bytes, min(self.size_bytes, size_bytes * self._patience_ms // took_ms))
+        elif 2 * size_bytes >= self.size_bytes:
+            self.size_bytes = min(self._most_bytes, 2 * self.size_bytes)

@@ -1,0 +1,69 @@
+"""The services that a node runs for its operator: validator contacts, health and metrics."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict
+from typing import Final
+
+import trio
+
+from p2pledger.network.peer import Peer
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.server.config import ServerConfig
+from p2pledger.server.health import Monitor
+from p2pledger.server.journal import Journal
+from p2pledger.server.running import RunningServer
+from p2pledger.server.validator_queries import Exchange
+from p2pledger.storage.store import Store
+
+__all__ = ["Attendant"]
+
+_LOOK_S: Final = 1.0
+
+
+class Attendant:
+    """Gives the peer its ceilings, and answers the queries ``contacts`` and ``health`` for it."""
+
+    def __init__(self, peer: Peer, config: ServerConfig, journal: Journal, store: Store, *, now_ms: int) -> None:
+        self._peer = peer
+        self._config = config
+        self._journal = journal
+        self._exchange = Exchange(peer, config, journal, now_ms)
+        least_height = self._exchange.contacts.height
+        self._monitor = Monitor(
+            peer, config, may_vote=store.may_vote, least_height=least_height, knows_votes=store.knows_votes
+        )
+        journal.listeners.append(self._monitor.heard)
+        peer.node.is_read_only = config.read_only
+        peer.node.mempool.capacity_bytes = config.mempool_bytes
+        peer.is_introduced = self._exchange.is_introduced
+        peer.shell_queries |= {"contacts": self._exchange.answer, "health": self._answer}
+
+    def _answer(self, query: Query) -> Answer:
+        return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))
+
+    async def start(self, nursery: trio.Nursery, server: RunningServer) -> None:
+        """Starts what the settings ask for. A node of a cluster asks for nothing."""
+        if self._config.metrics:
+            from p2pledger.server.metrics import Sample, serve_metrics  # Other nodes start sooner without HTTP.
+
+            def sample() -> Sample:
+                peer, monitor, directory = self._peer, self._monitor, self._config.directory
+                header = peer.node.final_block.header
+                return Sample(monitor.health(), peer.status(), server.stats(), header, monitor.logged, directory)
+
+            await nursery.start(serve_metrics, self._config.metrics, sample)
+        if self._exchange.asks:
+            nursery.start_soon(self._exchange.run, server.set_peers)
+            nursery.start_soon(self._log_changes)
+
+    async def _log_changes(self) -> None:
+        last = ""
+        while True:
+            health = self._monitor.health()
+            if health.sentence != last:
+                last = health.sentence
+                fields = (("state", health.state), ("sentence", last), ("height", health.height))
+                self._journal.write("info", "health", fields)
+            await trio.sleep(_LOOK_S)

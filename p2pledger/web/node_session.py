@@ -1,0 +1,92 @@
+"""The web process's session with its node, opened with the operator's key for the life of the process.
+
+The session may read everything, so each result must be authorised by ``Look`` before it is returned. While the node is
+down, the session keeps reconnecting, and requests that read only the node's files are still served.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2pledger.api.client import CannotConnect, Client, NodeRefused, Place
+from p2pledger.api.drafts import Draft
+from p2pledger.api.ledger import Ledger
+from p2pledger.cluster.directory import ClusterState
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.server.config import load_config, load_genesis, load_keypair
+from p2pledger.web.validator_proofs import Turns
+
+__all__ = ["Desk"]
+
+_PATIENCE_S: Final = 5.0
+"""For which a request waits for a node that is away."""
+_PAUSE_S: Final = 1.0
+
+
+class Desk:
+    """``directory``: of the node."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._config, self.genesis = load_config(directory), load_genesis(directory)
+        self._keypair = load_keypair(directory)
+        self._keypair.unlock()
+        self._client: Client | None = None
+        self._ledger: Ledger | None = None
+        self._found = trio.Event()
+        self.long_work = trio.CapacityLimiter(2)
+        """Held by whoever asks the node many questions for one answer."""
+        self.turns = Turns()
+        self._trouble: P2PLedgerError = CannotConnect("the node was not reached yet", hint="Try again in a second")
+
+    async def run(self) -> None:
+        """Keeps the session, until it is cancelled."""
+        while True:
+            try:
+                [place] = self._places()
+                async with Client.connect(
+                    place.host,
+                    place.port,
+                    self.genesis,
+                    self._keypair,
+                    name=self._config.name,
+                    node_key=place.node_key,
+                    places=self._places,
+                ) as client:
+                    self._client = client
+                    self._found.set()
+                    await trio.sleep_forever()
+            except (CannotConnect, NodeRefused, ValueError) as error:
+                if isinstance(error, P2PLedgerError):
+                    self._trouble = error
+            await trio.sleep(_PAUSE_S)
+
+    def _places(self) -> Sequence[Place]:
+        """Where the node listens now: a cluster's takes another port with each start."""
+        key, host, port = self._keypair.public_key, self._config.listen_host, self._config.listen_port
+        state = ClusterState.load(self._directory.parent.parent)
+        if state is not None:
+            port = next((node.port for node in state.nodes if node.name == self._config.name and node.is_alive), port)
+        return [Place(host, port, key)] if port else []
+
+    async def client(self) -> Client:
+        """CannotConnect where the node is away."""
+        with trio.move_on_after(_PATIENCE_S):
+            await self._found.wait()
+            assert self._client is not None
+            await self._client.reconnect()  # which does nothing where the session is open
+            return self._client
+        if self._client is None:
+            raise self._trouble
+        raise CannotConnect("the node does not answer", why=self._client.unreachable, hint="Try again in a second")
+
+    async def drafted(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Draft:
+        """A draft of operations as people write them."""
+        client = await self.client()
+        if self._ledger is None:
+            self._ledger = Ledger(client, ())
+        return await self._ledger.draft_of(operations)

@@ -1,0 +1,173 @@
+"""The read context of one request (``Look``): its height, its reader and its deadline.
+
+Handlers read all state through it. The state at a height never changes, so a response is consistent however long it
+takes. Access follows ``ledger/market/reading/readers.py`` at the newest state: a reader who has lost a right has also
+lost it for earlier heights.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from difflib import get_close_matches
+from typing import Any, Final
+
+from p2pledger.ledger.market.overview.views import VIEWS
+from p2pledger.ledger.market.reading.access import NoView, Reading
+from p2pledger.ledger.market.reading.readers import NotEntitled
+from p2pledger.ledger.tables import Asset, Party, ValidatorsRow
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.operations import value_of
+from p2pledger.primitives.schema.forms import AssetName, Field
+from p2pledger.server.config import ServerConfig
+from p2pledger.server.index.past import Past
+from p2pledger.storage.index_reader import PastState
+from p2pledger.web.names import names_of
+
+__all__ = ["ANSWER_S", "NO_KEY", "Look", "TooLong", "refusals"]
+
+ANSWER_S: Final = 10.0
+"""For which an answer is worked out."""
+NO_KEY: Final = bytes(32)
+"""Of strangers."""
+
+
+class TooLong(P2PLedgerError):
+    """The answer would take longer than it may."""
+
+    code = "too_long"
+
+
+class _Timed:
+    """A state that is read until a moment, and no longer."""
+
+    def __init__(self, state: PastState, until_s: float) -> None:
+        self._state, self._until_s = state, until_s
+
+    def _look(self) -> PastState:
+        if time.monotonic() > self._until_s:
+            hint = "Ask for less: a smaller page, one account instead of all"
+            raise TooLong("this answer takes longer than it may", hint=hint)
+        return self._state
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        return self._look().get(table, key)
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
+    ) -> list[tuple[bytes, bytes]]:
+        return self._look().scan(table, prefix, after, limit)
+
+
+class Look:
+    """``config``: of the node. ``key`` and ``session``: the key of who asks, and the name under which he does."""
+
+    def __init__(
+        self, past: Past, height: int, *, until_s: float, config: ServerConfig, key: bytes = NO_KEY, session: str = ""
+    ) -> None:
+        self.past, self.height, self._until_s = past, height, until_s
+        self.node, self.directory = config.name, config.directory
+        self.block_id = past.index.block_at(height) or b""
+        self.scope = past.reader(key, session)
+        self.read = self.reading(height)
+        self.time_ms = self.read.place.time_ms
+        self.names = names_of(self.read.books)
+        self._called: dict[bytes, str] = {}
+        self._validators: dict[bytes, str] = {}
+
+    @property
+    def is_late(self) -> bool:
+        """Whether half of the time is gone: a page that is still being searched for had better end here."""
+        return time.monotonic() > self._until_s - ANSWER_S / 2
+
+    def reading(self, height: int) -> Reading:
+        """Another height, for the same reader and within the same time."""
+        state = _Timed(self.past.index.at(height), self._until_s)
+        return Reading(state, self.past.place(height), self.scope.key, self.scope)
+
+    def block(self, height: int) -> Block:
+        return Block.decode(self.past.finals.block(height)) if height else self.past.genesis.block
+
+    # --- what records do not say themselves --------------------------------------------------------------------------
+
+    def called(self, account: bytes) -> str:
+        if account not in self._called:
+            party = self.read.books.row(Party, account)
+            self._called[account] = "" if party is None else party.name
+        return self._called[account]
+
+    def decimals(self, asset: bytes) -> int:
+        return self.read.decimals(asset)
+
+    # --- what people write -------------------------------------------------------------------------------------------
+
+    def value(self, field: Field, text: str) -> Any:
+        """What somebody wrote for a field. InvalidInput, with what he may have meant."""
+        try:
+            return value_of(field, text, self.names)
+        except InvalidInput as error:
+            if isinstance(field, AssetName):  # A wrong check digit, or an ISIN without its register.
+                error.hint = self._near_asset(text) or error.hint
+            raise
+
+    def require(self, what: str, account: bytes, asset: bytes = b"") -> None:
+        """InvalidInput ``not_entitled`` unless who asks may read it. ``what``: ``the events of``."""
+        with refusals():
+            self.scope.require(what, [account], asset or None)
+
+    def has(self, view: str, identifier: bytes) -> bool:
+        """Whether a view tells something of what has this identifier."""
+        try:
+            self.view(view, identifier)
+        except InvalidInput:
+            return False
+        return True
+
+    def validator(self, key: bytes) -> str:
+        """The name of a validator, by its node key; how that begins where it has none."""
+        if not self._validators:
+            seats = [seat for _, row in self.read.books.rows(ValidatorsRow) for seat in row.members]
+            self._validators = {seat.key: seat.name for seat in (*seats, *self.past.genesis.validators)}
+        return self._validators.get(key) or key.hex()[:16]
+
+    def asset(self, asset: bytes) -> Asset:
+        """InvalidInput ``unknown_asset`` where it does not exist at this height."""
+        row = self.read.books.asset(asset)
+        if row is None:
+            near = self._near_asset(asset_text(asset))
+            raise InvalidInput(f"there is no asset {asset_text(asset)}", hint=near, code="unknown_asset")
+        return row
+
+    def _near_asset(self, text: str) -> str:
+        return self.near(text[:80], (asset_text(key) for key, _ in self.read.books.rows(Asset)))
+
+    def near(self, name: str, known: Iterator[str]) -> str:
+        """Which of the known names was meant, as a question; empty where none is near."""
+        folded = {one.casefold(): one for one in known}
+        found = get_close_matches(name.casefold(), folded, n=3, cutoff=0.6)
+        return f"Did you mean {' or '.join(folded[one] for one in found)}?" if found else ""
+
+    # --- views -------------------------------------------------------------------------------------------------------
+
+    def view(self, name: str, *arguments: Value) -> Any:
+        """The statement of a view. InvalidInput with the code of the view where it gives none."""
+        count, respond = VIEWS[name]
+        with refusals():
+            return respond(self.read, Fields(arguments, what=f"view {name}", count=count))
+
+
+@contextmanager
+def refusals() -> Iterator[None]:
+    """InvalidInput in the place of what views and readers raise."""
+    try:
+        yield
+    except NoView as refusal:
+        raise InvalidInput(str(refusal), code=refusal.code) from None
+    except NotEntitled as refusal:
+        raise InvalidInput(str(refusal), code="not_entitled") from None
+    except PeerFault as fault:
+        raise InvalidInput(str(fault), code="bad_arguments") from None

@@ -1,0 +1,41 @@
+"""The context of handlers that do more than read: they submit transactions, store drafts or build proofs.
+
+Such a handler is async. It receives an ``Errand`` instead of a ``Look``, and obtains a ``Look`` from it to check
+permissions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, TypeAlias, TypeVar
+
+from p2pledger.web.draft_store import Tray
+from p2pledger.web.node_session import Desk
+from p2pledger.web.read_context import Look
+
+__all__ = ["Errand", "File"]
+
+_T = TypeVar("_T")
+Looking: TypeAlias = Callable[[Callable[[Look], Any]], Awaitable[Any]]
+
+
+@dataclass(frozen=True, slots=True)
+class File:
+    """An answer that is no JSON: to be saved under this name."""
+
+    name: str
+    data: bytes
+
+
+class Errand:
+    """``body`` is what came with the request."""
+
+    def __init__(self, desk: Desk, tray: Tray, body: bytes, looking: Looking) -> None:
+        self.desk, self.tray, self.body = desk, tray, body
+        self._looking = looking
+
+    async def look(self, do: Callable[[Look], _T]) -> _T:
+        """Does something with a look at the newest state, in a thread."""
+        found: _T = await self._looking(do)
+        return found

@@ -1,0 +1,39 @@
+"""What a node takes on: no more than what it gets done in time."""
+
+from __future__ import annotations
+
+from p2pledger.node.flow_control import Backlog, BlockRoom
+
+MIB = 1_048_576
+
+
+def test_a_burst_is_kept_whatever_its_size_and_so_is_a_little_for_any_time() -> None:
+    backlog = Backlog()
+    assert not backlog.is_too_long(15 * MIB, oldest_ms=1_000, now_ms=1_400)
+    assert not backlog.is_too_long(MIB, oldest_ms=1_000, now_ms=90_000)
+    assert backlog.is_too_long(MIB + 1, oldest_ms=1_000, now_ms=90_000)
+
+
+def test_no_more_waits_than_gets_final_in_a_second() -> None:
+    backlog = Backlog()
+    for second in range(10):  # 3 MiB a second
+        backlog.final(3 * MIB, 1_000 * second)
+    assert not backlog.is_too_long(3 * MIB, oldest_ms=5_000, now_ms=10_000)
+    assert backlog.is_too_long(3 * MIB + 1, oldest_ms=5_000, now_ms=10_000)
+    # What was fast long ago is no promise.
+    assert backlog.is_too_long(2 * MIB, oldest_ms=5_000, now_ms=30_000)
+
+
+def test_blocks_shrink_to_what_is_executed_in_time_and_grow_again_when_they_are_full() -> None:
+    room = BlockRoom(most_bytes=4 * MIB, least_bytes=MIB // 4, patience_ms=250)
+    room.executed(4 * MIB, took_ms=1_000)
+    assert room.size_bytes == MIB
+    room.executed(MIB // 100, took_ms=1)
+    assert room.size_bytes == MIB, "a small block says nothing about a large one"
+    room.executed(MIB, took_ms=100)
+    assert room.size_bytes == 2 * MIB
+    room.executed(MIB, took_ms=250)
+    room.executed(4 * MIB, took_ms=250)
+    assert room.size_bytes == 4 * MIB, "never more than a block may hold"
+    room.executed(MIB // 8, took_ms=60_000)
+    assert room.size_bytes == MIB // 4, "a whole batch always fits"
