@@ -1,11 +1,12 @@
 """Netting (docs/market/netting.md).
 
-cycles.py      the rows of a cycle: its instructions, and the net of each account in each asset
-admission.py   which instructions enter a cycle
-removal.py     which of them leave it when somebody is short, and which come back
-novation.py    how a central counterparty takes the sides of a trade
-cover.py       what cover is worth, and how creditors share it
+cycles.py      a cycle's rows: its instructions, and each account's net per asset
+admission.py   selects the instructions of a cycle
+removal.py     removes instructions on a shortfall, and restores them
+novation.py    novation to a central counterparty
+cover.py       values cover and shares it among creditors
 defaults.py    the close-out of a member
-closing.py     the due work: a cycle closes phase by phase, a bounded piece at a time
+closing.py     scheduled tasks that close a cycle in bounded steps
 rules.py       the operations
+views.py       markets, nets, legs, losses and tasks
 """

@@ -1,8 +1,8 @@
-"""Admission: which instructions enter a cycle.
+"""Admission of instructions to a netting cycle.
 
-An instruction is judged as for its lock, except that nobody needs to have the units yet. Netting must not carry a trade
-past a guard that would stop its legs. So an instruction that an order of authority reaches, or that moves a stopped
-asset, is not netted. Whatever is not netted is tried gross, and that attempt names the reason if it fails.
+An instruction is validated as for a lock, except that the deliverers need not have the units yet. Netting must not
+bypass a guard that would stop a leg, so an instruction subject to a regulatory order, or in a halted asset, is not
+netted. An unnetted instruction is attempted gross, and that attempt reports the reason for any failure.
 """
 
 from __future__ import annotations

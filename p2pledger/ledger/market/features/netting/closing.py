@@ -1,19 +1,19 @@
-"""The due work of netting. A cycle closes phase by phase, and each piece of work has a bounded cost.
+"""The scheduled tasks of netting. A cycle closes phase by phase, in steps of bounded cost.
 
     gathering    instructions leave the queue and are added to the nets           both net (``admission.py``)
-    paying in    each net debit is reserved, as far as its account has it
+    paying in    each net debit is reserved, up to the account's balance
     removing     instructions leave until every net debit is paid in              both net (``removal.py``)
-    restoring    those that fit after all come back                               both net
-    covering     cover pays what a debtor has not paid in                         cash net
-    paying out   what was paid in goes to the net creditors
+    restoring    removed instructions that now fit return                         both net
+    covering     cover pays a debtor's shortfall                                  cash net
+    paying out   the paid-in units go to the net creditors
     confirming   each instruction is marked as settled, or is recycled            both net
 
-Transactions go on between the pieces, so a cycle relies on nothing that it has not reserved. No unit changes hands
-before every net debit is paid in. What is paid in is out of reach of its owner and of later orders of authority, so
-paying out cannot fail halfway.
+Transactions run between the steps, so a cycle relies only on reserved units. No unit changes hands before every net
+debit is paid in. Paid-in units are out of reach of their owner and of later regulatory orders, so paying out cannot
+fail halfway.
 
-An open cycle of both has no rows but its own: its instructions wait in the queue, and the first that falls due begins
-the close. An idle market makes no work.
+An open cycle in mode "both net" has only its own row: its instructions wait in the queue, and the first one due starts
+the close. An idle market costs no work.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ __all__ = ["begin_closing", "close_cycle", "close_out_member", "pay_out_before_r
 
 
 def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: an instruction's time has come. Its market says how it settles; a locked one settles gross."""
+    """Scheduled task: settles or nets a due instruction, as its market requires. A locked one settles gross."""
     row = books.row(InstructionRow, reference)
     market = None if row is None or row.is_locked or not row.is_open else market_of(books, row.calendar)
     if row is None or market is None:
@@ -74,7 +74,7 @@ def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def close_cycle(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: one piece of the close of a market's cycle."""
+    """Scheduled task: one step of closing a market's cycle."""
     market = books.row(MarketRow, market_key_of(reference))
     assert market is not None, "the state is broken: a cycle has no market"
     cycle = Cycle(books, place, market)
@@ -89,7 +89,7 @@ def close_cycle(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def close_out_member(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: one piece of a default. A cycle that is closing, or in which the member has cash, closes first."""
+    """Scheduled task: one step of a default. A cycle that is closing, or has the member's cash, closes first."""
     default = require_default(books, reference)
     market = market_of(books, default.market)
     assert market is not None, "the state is broken: a default has no market"

@@ -1,7 +1,7 @@
-"""Cover: what a member has pledged to its market, what that is worth, and how its creditors share it.
+"""Cover: the collateral that a member pledges to its market, its value, and its distribution to creditors.
 
-Cover counts towards a cap at a fresh price less the haircut. Creditors get it in kind at the newest price, without a
-haircut and however old that price is: a close cannot wait for a publisher.
+Cover counts toward a cap at a fresh price less the haircut. Creditors receive it in kind at the latest price, however
+old and without a haircut: a close cannot wait for a publisher.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""The rows of a netting cycle, and ``Cycle``, through which one piece of work reads and writes them.
+"""The rows of a netting cycle, and ``Cycle``, through which one step reads and writes them.
 
-A *position* is an asset and an account (48 bytes). The *rank* of an instruction is the height at which it entered the
-ledger and its identifier (40 bytes), so the oldest sorts first. ``CycleRow``, ``Net`` and ``Entry`` stay as the record
-of a cycle. ``Short``, ``Gives`` and ``Brings`` exist only while it closes; a market closes one cycle at a time.
+A *position* is an asset and an account (48 bytes). An instruction's *rank* is its entry height and its identifier (40
+bytes), so the oldest sorts first. ``CycleRow``, ``Net`` and ``Entry`` remain as the cycle's record. ``Short``,
+``Gives`` and ``Brings`` exist only during the close; a market closes one cycle at a time.
 
-The core gathers and confirms plain instructions itself (``native/market/netting.c``): what changes here changes there.
+The core gathers and confirms plain instructions itself (``native/market/netting.c``): keep both in sync.
 """
 
 from __future__ import annotations

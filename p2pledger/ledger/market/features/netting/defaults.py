@@ -1,10 +1,10 @@
-"""The default of a member: its open trades are closed out, and its creditors share its cover.
+"""Member default: its open trades are closed out, and its creditors share its cover.
 
-What is final or locked stays. Each other agreed trade among members in which it gives is cancelled and valued at the
-published prices: a creditor's claim is what it would have got less what it would have given, over all its trades with
-the member. Under a central counterparty the other sides live on, and the central counterparty has the claim.
+Final and locked trades stand. Every other agreed trade among members in which it delivers is cancelled and valued at
+published prices: a creditor's claim is its lost receipts less its deliveries, over all its trades with the member.
+Under a central counterparty the other sides remain open, and the central counterparty holds the claim.
 
-Every open instruction has an item in the queue of due work, so the close-out reads through that, a piece at a time.
+Every open instruction has a scheduled task, so the close-out scans the task queue in batches.
 """
 
 from __future__ import annotations

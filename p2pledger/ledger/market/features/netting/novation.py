@@ -1,8 +1,8 @@
 """Novation: a central counterparty takes each side of a trade among members.
 
-While all sides perform, its sides cancel out in every net, so nothing is written for them. When one side cannot
-perform, the trade is replaced by one instruction for each account, with the central counterparty at the other end of
-every leg. These are ordinary instructions: each settles, fails and is recycled alone.
+While all sides perform, its positions cancel out in every net, so no rows are written for them. When one side fails,
+the trade is replaced by one instruction for each account, with the central counterparty opposite in every leg. These
+are ordinary instructions: each settles, fails and is recycled independently.
 """
 
 from __future__ import annotations

@@ -1,15 +1,15 @@
-"""The published order in which instructions leave a cycle when somebody is short, and come back.
+"""The published order for removing instructions from a cycle on a shortfall, and restoring them.
 
 1. **Remove.** Take the first position, by asset and then by account, that cannot pay its net debit. Remove the newest
-   instruction that takes units from it. Repeat with the new nets until all can be met.
-2. **Restore.** Go through the removed instructions from the oldest. One comes back if it fits, alone or together with
-   other removed ones that bring what it lacks. This resolves gridlocks.
+   instruction that debits it. Repeat with the new nets until all can be met.
+2. **Restore.** Scan the removed instructions, oldest first. Restore one if it fits, alone or together with other
+   removed instructions that fund it. This resolves gridlocks.
 
-The search of step 2 is complete while at most 12 instructions are removed: no set of those that stay out could be
-added. The general problem is NP-hard, so beyond that the search gives up after 24 tries for each instruction.
+The search in step 2 is complete for up to 12 removed instructions: no subset of the excluded ones could be added. The
+general problem is NP-hard, so beyond that the search stops after 24 attempts for each instruction.
 
-An instruction that stays out is *gridlocked* if it waits for a removed one that in turn waits for it, directly or
-through others.
+An excluded instruction is *gridlocked* if it depends on a removed one that in turn depends on it, directly or
+indirectly.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The operations of netting: the terms of a market, membership and cover, an early close, a default."""
+"""The netting operations: market terms, membership, cover, early close and default."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Netting as one reads it: a market, the nets and legs of a cycle, the losses from a member, and tasks.
+"""Netting views: a market, a cycle's nets and legs, losses from a member, and tasks.
 
-Terms and counts are public. A net or a leg is told to who may read one of its accounts in its asset, and a leg also to
-who made its instruction. The operator of a market reads what concerns its members.
+Terms and counts are public. A net or leg is visible to readers entitled to one of its accounts in its asset, and a leg
+also to its instruction's maker. A market's operator sees its members' data.
 """
 
 from __future__ import annotations

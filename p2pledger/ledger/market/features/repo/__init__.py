@@ -1,14 +1,15 @@
-"""Repos and pledges under a master agreement (docs/market/repos.md). Each file imports only from those above it.
+"""Repos and pledges under a master agreement (docs/market/repos.md). Each file imports only from files above it.
 
-rows        agreements, repos and debts in the table REPOS
-deadlines   when the ledger tries again, and when being late becomes a default
-delivery    moves the difference between two states of some repos
-cover       prices, what each side owes, and what it has pledged
-income      income that one side passes on to the other, and the payment of debts
-legs        due work: the start and the end of a repo
-margin      due work: the daily valuation and its calls
-checks      what several rules require
-opening     the rules of agreements, new repos and margin
-events      the rules of life-cycle events
-close_out   the rule of close-out netting
+rows.py        agreements, repos and debts in the table REPOS
+deadlines.py   retry times and default deadlines
+delivery.py    moves the net difference when repos change
+cover.py       prices, each side's obligations, and its pledges
+income.py      income passed between the sides, and debt collection
+legs.py        scheduled tasks: the start and end legs
+margin.py      scheduled task: daily valuation and margin calls
+checks.py      shared preconditions
+opening.py     the rules for agreements, new repos and margin
+events.py      life-cycle events
+close_out.py   close-out netting
+views.py       open repos and tasks
 """

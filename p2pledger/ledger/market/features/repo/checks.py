@@ -1,4 +1,4 @@
-"""What several rules of repos require."""
+"""Preconditions shared by repo rules."""
 
 from __future__ import annotations
 

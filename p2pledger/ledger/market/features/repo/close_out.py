@@ -1,10 +1,10 @@
-"""Close-out netting: everything under one master agreement ends, and becomes one sum.
+"""Close-out netting: ends everything under a master agreement and nets it to one sum.
 
-Securities whose title has passed stay where they are, and count against the cash. The net debtor's pledges pay the sum,
-and the others come free. What is left is a debt in money, which may be owed to the defaulter: that is his surplus.
+Securities whose title has passed stay in place and are set off against the cash. The net debtor's pledges pay the sum,
+and other pledges are released. The remainder is a money debt, which may be a surplus owed to the defaulter.
 
-The side that closes out states the prices that it obtained. The ledger cannot see a sale elsewhere, so it holds them
-within the agreed tolerance of the published ones.
+The closing side states the prices that it obtained. The ledger cannot observe an external sale, so it requires them to
+be within the agreed tolerance of the published prices.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Cover: what the sides of an agreement owe each other, and what they have pledged for it.
+"""Cover: the mutual obligations under an agreement, and the collateral pledged for them.
 
-Margin and close-out use the same sum. Margin takes published prices less haircuts, a close-out the prices obtained.
+Margin and close-out use the same sum: margin at published prices less haircuts, close-out at the prices obtained.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Deadlines: how long a side may be late, and when the ledger tries again."""
+"""Deadlines for a late side, and retry times."""
 
 from __future__ import annotations
 

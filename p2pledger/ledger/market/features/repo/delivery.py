@@ -1,8 +1,8 @@
-"""Delivery: what has to move when repos change, net, and all of it or nothing.
+"""Delivery: the net movements required when repos change, made atomically.
 
-A running repo says where its collateral is: pledged in the seller's account, or with the buyer. Every event is a list
-of repos before, a list after, and some payments. Only the difference moves. So a roll, a pair-off and a novation
-deliver nothing twice, without rules of their own.
+A running repo records the location of its collateral: pledged in the seller's account, or with the buyer. Every event
+consists of the repos before, the repos after, and payments. Only the difference moves, so rolls, pair-offs and
+novations deliver nothing twice, without special rules.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The rules of a repo's life-cycle events. Each says what the repo becomes; ``delivery.py`` moves the difference."""
+"""The rules for repo life-cycle events. Each computes the new repo; ``delivery.py`` moves the difference."""
 
 from __future__ import annotations
 

@@ -1,11 +1,10 @@
-"""Income of collateral: the issuer pays the holder of record, and the ledger passes it on where the repo says so.
+"""Income on collateral: the issuer pays the holder of record, and the ledger passes it on as the repo requires.
 
-Under a transfer of title the buyer owes the seller what the units earn, even if he has sold them since (*manufactured
-income*). Under a pledge the seller owes it to the buyer if they agreed on that. The debt is collected when the issuer
-has paid, and not before.
+Under title transfer the buyer owes the seller the income, even after selling the units (*manufactured income*). Under a
+pledge the seller owes it to the buyer if so agreed. The debt is collected only after the issuer has paid.
 
-Corporate actions know nothing of repos. A repo catches up with the record days that have ended before anything changes
-it, and once a day. So it still has the units that it had on those days.
+Corporate actions are unaware of repos. A repo processes past record dates before any change to it, and once a day, so
+its units are still the ones it had on those dates.
 """
 
 from __future__ import annotations
@@ -91,7 +90,7 @@ def current_repos(books: Books, place: BlockContext, agreement: bytes) -> list[R
 
 
 def collect_debt(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: pays a debt from the payer's free money, whole or not at all."""
+    """Scheduled task: pays a debt from the payer's free money, in full or not at all."""
     debt = books.row(DebtRow, DebtRow.key(reference))
     assert debt is not None, "a debt is due that nobody owes"
     if debt.action and (action := require_action(books, debt.action)).status is not ActionStatus.PAID:

@@ -1,11 +1,11 @@
-"""The legs of a repo: the ledger settles its start and its end, collateral against cash.
+"""Settles the start and end legs of a repo, collateral against cash.
 
-    a start that fails   is tried until its deadline, and then cancelled. Interest runs from the day it settles
-    an end that fails    is tried until it settles. After its deadline the other side may close out. Interest runs on
-                         only while the seller alone is short
+    failed start   retried until its deadline, then cancelled. Interest accrues from the day it settles
+    failed end     retried until it settles. After its deadline the other side may close out. Interest keeps accruing
+                   only while the seller alone is short
 
-Repos that were paired off settle together or not at all. The two halves of a novation try that first, so the central
-counterparty needs nothing of its own. If that fails, each half settles alone.
+Paired-off repos settle atomically. The two halves of a novation attempt that first, so the central counterparty needs
+no assets of its own. If that fails, each half settles separately.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _COST: Final = 8
 
 
 def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: the next step of a repo, and of the one that it is paired with."""
+    """Scheduled task: runs the next step of a repo, and of its paired repo."""
     row = require_repo(books, reference)
     calendar = calendar_under(books, row.agreement)
     today = calendar.day_of(place.time_ms)

@@ -1,8 +1,8 @@
-"""Margin calls: the ledger values all repos of an agreement together, at the settlement time of each business day.
+"""Margin calls: all repos of an agreement are valued together at the settlement time of each business day.
 
 A shortfall above the threshold is called in full. Until the deadline the debtor chooses how to meet it. Then the ledger
-pledges his free money, and if that is too little he is in default. Without a fresh price nobody is called, nobody
-defaults, and the publishers have a task.
+pledges the debtor's free money; if that is insufficient, the debtor defaults. Without a fresh price there is no call or
+default, and the publishers get a task.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _COST: Final = 4
 
 
 def value_agreement(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: notes income, and makes, renews or drops the margin call."""
+    """Scheduled task: records income, and makes, renews or drops the margin call."""
     row, delivery = require_agreement(books, reference), Delivery()
     if row.net_payer or release_idle_margin(books, reference, delivery):
         delivery.make(books, place)

@@ -1,4 +1,4 @@
-"""The rules of master agreements, of new repos, and of margin."""
+"""The rules for master agreements, new repos and margin."""
 
 from __future__ import annotations
 

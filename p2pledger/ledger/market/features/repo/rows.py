@@ -1,4 +1,4 @@
-"""The rows of REPOS: master agreements, the repos under them, and debts in money."""
+"""The rows of REPOS: master agreements, their repos, and money debts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Repos and pledges as their sides see them: what is open, what happens next, and who has to act."""
+"""Views of repos and pledges: open positions, next events, and each side's tasks."""
 
 from __future__ import annotations
 

@@ -1,25 +1,25 @@
-"""Agreement: how an instruction is completed, finds its counterpart and is matched, or ends without that.
+"""Completion, affirmation, matching and expiry of an instruction.
 
-**Who agrees.** Who makes an instruction agrees to it. The counterparty, where one is named, and everybody who gives,
-affirm the digest over its days and all legs, each in a transaction of his own. Each of them is a *participant* and has
-a row in AFFIRMATIONS, which also carries his hold flag and his wish to cancel. An account can authorise a venue once
-and for all: then it need not affirm that venue's instructions, if they move a security. (The row lies in AFFIRMATIONS
-too, under the venue's account.)
+**Affirmation.** An instruction's maker agrees by entering it. The counterparty, if named, and every deliverer affirm
+the digest of its dates and legs, each in a separate transaction. Each is a *participant* with a row in AFFIRMATIONS,
+which also holds its hold flag and cancellation request. An account can give a venue standing authorisation, and then
+need not affirm that venue's instructions if they move a security. (That row is also in AFFIRMATIONS, under the venue's
+account.)
 
-    matched when     the counterparty agrees: it affirms, or enters an instruction of its own that matches
+    matched when     the counterparty affirms, or enters a matching instruction
                      no counterparty is named: all participants have affirmed
                      it comes from a venue: on arrival
-    can be locked    when it is matched, all participants have affirmed, and nobody holds it
+    can be locked    when it is matched, all participants have affirmed, and it is not on hold
 
-**Two instructions that match** become one: that of the seller (who takes the first cash) is the *principal*, since his
-cash counts within the tolerance; without cash, the one that came first. The other follows: whatever happens to the
-principal is written into both rows, and each operation that names either acts on the principal.
+**Two matching instructions** merge. The seller's (the receiver of the first cash leg) is the *principal*, since its
+cash amount prevails within the tolerance; without cash, the earlier one is. Every change to the principal is written to
+both rows, and an operation that names either acts on the principal.
 
-**Cancelling** needs the maker alone before it is matched; both parties after, or all participants where there are not
-just two; nobody can once it is locked.
+**Cancellation** needs only the maker before matching. Afterwards it needs both parties, or all participants if there
+are not exactly two. A locked instruction cannot be cancelled.
 
-Trades between two parties are entered and matched by the core, from the same rows
-(``native/market/instruction_entry.c``): what changes here changes there.
+The core enters and matches bilateral trades on the same rows (``native/market/instruction_entry.c``): keep both in
+sync.
 """
 
 from __future__ import annotations
@@ -274,7 +274,7 @@ def close(
 
 
 def expire_instruction(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: an instruction that is not matched in time is cancelled; one that lacks legs is rejected."""
+    """Scheduled task: cancels an instruction that is not matched in time, or rejects one that lacks legs."""
     row = books.row(InstructionRow, reference)
     if row is None or not row.is_open or row.matched is Matched.MATCHED or has_more_time(books, place, reference, row):
         return 1

@@ -1,16 +1,15 @@
-"""Closures: what is due on a day that is closed at short notice moves to the next business day, locked or not.
+"""Unplanned closures: instructions due on a closed day move to the next business day, locked or not.
 
-*close_day* writes the day into the calendar and touches no instruction, however many are due. Each moves when somebody
-comes to it: its item in the queue of due work, on the old day, or whoever enters, matches, locks or settles it. So ten
-thousand of them cost a block no more than ``due_per_block`` allows, and a day that is reopened in time has moved
-nothing.
+*close_day* only writes the day into the calendar, however many instructions are due. Each moves lazily: when its
+scheduled task runs on the old day, or when it is entered, matched, locked or settled. So ten thousand instructions cost
+a block no more than ``due_per_block`` allows, and a day reopened in time moves nothing.
 
-    its settlement day is closed     it settles on the next business day, and says from which day it moved, and why
-    a day on which it would be       it waits for the next business day; what it lacks stays its reason, and the days
-    tried again is closed            within which it has to settle get one more
-    its last day is closed           the same
+    settlement date closed    it settles on the next business day, and records the original date and the reason
+    retry day closed          it waits for the next business day, keeps its shortfall as the reason, and gets one more
+                              day to settle
+    last day closed           the same
 
-None of this is a failure: an instruction that waited stays *pending*.
+A postponement is not a settlement fail: the instruction stays *pending*.
 """
 
 from __future__ import annotations

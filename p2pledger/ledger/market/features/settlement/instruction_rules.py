@@ -1,6 +1,6 @@
-"""The rules of instructions up to their lock: who enters, affirms, holds back and cancels one.
+"""The rules that enter, affirm, hold and cancel an instruction before its lock.
 
-What an instruction is says ``rows.py``; when its parties agree, ``agreement.py``.
+``rows.py`` defines the instruction, and ``agreement.py`` its affirmation and matching.
 """
 
 from __future__ import annotations

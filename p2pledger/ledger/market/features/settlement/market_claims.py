@@ -1,17 +1,16 @@
-"""Market claims: the income of units that were in the wrong hands when the record day ended passes on by itself.
+"""Market claims: the ledger passes income from the holder of record to the party entitled under a trade.
 
-A bond was sold, due by the record day, and settles later: the seller still holds it when the holders are written down,
-and is paid its interest, which is the buyer's. Which trades are concerned, and whose the income is, says
-``conditions/corporate_actions.py``.
+For example, a bond sale due by the record date settles late: the seller is still the holder of record and receives
+interest that belongs to the buyer. ``conditions/corporate_actions.py`` defines the affected trades and the entitled
+side.
 
     noted      when the trade settles
-    passed on  in money, when the corporate action is paid; of a trade that settles after that, at once
-    waits      while who has to pass it on has not got it, or has it not free any more: tried every business day
-    over       20 business days after the holders were paid, as for trades that do not settle: the sides are left to it
+    passed on  in money, when the corporate action is paid; at once for a trade that settles later
+    waiting    while the debtor has not received the income, or no longer has it free: retried every business day
+    expired    20 business days after the holders were paid, as for unsettled trades: left to the parties
 
-A claim is passed on whole or not at all. It moves only what an account got from the very same corporate action, and
-nobody is debited for more: who sold what he did not hold either, and bought it late himself, passes on what comes to
-him by his own claim.
+A claim is paid in full or not at all, and only from the account's income from the same corporate action. A seller that
+itself bought the units late passes on the income from its own claim.
 """
 
 from __future__ import annotations
@@ -84,7 +83,7 @@ def claims_end_ms(books: Books, row: ActionRow) -> int:
 
 
 def pay_claims(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: passes on what the sides of one trade owe each other. The cost is the number of its claims."""
+    """Scheduled task: pays the market claims of one trade. The cost is their number."""
     claims = list(books.rows(MarketClaim, MarketClaim.prefix(reference)))
     for key, claim in claims:
         identifier = key[37:69]

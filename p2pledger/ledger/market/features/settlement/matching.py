@@ -1,25 +1,25 @@
-"""Matching: two instructions about the same trade find each other.
+"""Matching: pairs the two instructions for the same trade.
 
-Each side instructs what it believes was agreed; the fields below are compared. An instruction that finds no counterpart
-waits under two digests: one over all that must be equal, by which the counterpart finds it at once, and one over the
-two parties alone, by which one that almost agrees finds it too, so that both learn *what* differs.
+Each side instructs the terms as it understands them, and the fields below are compared. An unmatched instruction is
+indexed under two digests. One covers all fields that must be equal, and finds the counterpart at once. The other covers
+only the two parties, and finds near matches, so that both sides learn which field differs.
 
-    field         kind         differs as
-    parties       mandatory    CMIS        by and counterparty, the other way round
-    securities    mandatory    DSEC        giver, taker and asset of each leg in a security
+    field         kind         mismatch    compares
+    parties       mandatory    CMIS        by and counterparty, reversed
+    securities    mandatory    DSEC        deliverer, receiver and asset of each securities leg
     quantities    mandatory    DQUA        the amounts of those legs
-    cash          mandatory    DMON        giver, taker and asset of each leg in money
+    cash          mandatory    DMON        deliverer, receiver and asset of each cash leg
     trade_day     mandatory    DTRD
     settle_day    mandatory    DDAT
-    calendar      mandatory    DDAT        whose days are meant
+    calendar      mandatory    DDAT        the calendar of both dates
     amounts       tolerance    DMON        the amounts of the cash legs: each may differ by the smaller of the two
-                                           tolerances; what the seller stated counts
-    reference     optional     NMAT        compared where both give one
+                                           tolerances; the seller's amount prevails
+    reference     optional     NMAT        only if both sides give one
 
-Legs are compared as sorted lists, so their order does not matter. Of several counterparts the one wins whose cash is
-nearest, then one that gives the very same reference, then the smaller identifier.
+Legs are compared as sorted lists, so their order is irrelevant. Among several candidates the nearest cash amount wins,
+then an identical reference, then the smaller identifier.
 
-The core compares the same rows in the same way (``native/market/matching.c``): what changes here changes there.
+The core compares the same rows in the same way (``native/market/matching.c``): keep both in sync.
 """
 
 from __future__ import annotations

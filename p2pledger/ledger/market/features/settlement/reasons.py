@@ -1,16 +1,16 @@
-"""Reasons: why an instruction is where it is, in the words of whoever reads it.
+"""Reason codes for an instruction's status, from each reader's perspective.
 
-The ledger keeps one code with an instruction, as seen by whoever is in the way. ISO 20022 has a code for each side, so
-each side is told its own here:
+The ledger stores one code for an instruction, from the perspective of the blocking side. ISO 20022 has a code for each
+side, so each side gets its own:
 
-    in the way                      he reads    his counterparty reads
-    has too few securities          LACK        CLAC
-    has too little money            MONY        CMON
-    holds the instruction back      PREA        PRCY
+    the blocking side         it reads    its counterparty reads
+    lacks securities          LACK        CLAC
+    lacks money               MONY        CMON
+    holds the instruction     PREA        PRCY
 
-The older rules also write NMAT and NARR, which are no reason codes of ISO 20022. NMAT is read as IIND where references
-differ; else both are read as OTHR. What differs from the counterparty's instruction is found by comparing the two
-again, so that both values can be told.
+Older rules also write NMAT and NARR, which are not ISO 20022 reason codes. NMAT is reported as IIND if the references
+differ; otherwise both are reported as OTHR. Mismatches are found by comparing the two instructions again, so that both
+values can be reported.
 """
 
 from __future__ import annotations

@@ -1,18 +1,18 @@
-"""Instructions: the rows of a trade, and where it stands. How its parties agree: ``agreement.py``; how it settles:
-``settling.py``; who may do what: ``instruction_rules.py``.
+"""The rows and statuses of a settlement instruction.
 
-What ISO 20022 keeps apart is kept apart here. An instruction has three statuses:
+See ``agreement.py`` for matching, ``settling.py`` for settlement and ``instruction_rules.py`` for the operations.
+
+As in ISO 20022, an instruction has three separate statuses:
 
     processing   pending (legs are missing), accepted, rejected, cancelled
     matching     unmatched, matched
     settlement   pending, failing, settled
 
-and one reason code (``IsoReason``), which says why the status is not yet the one that everybody waits for. Its three
-moments are those of the principle of settlement finality: *entry* (all legs are there), *irrevocable* (locked), *final*
-(settled).
+and one reason code (``IsoReason``), which explains why it has not progressed. Its three moments follow the principle of
+settlement finality: *entry* (all legs are present), *irrevocable* (locked), *final* (settled).
 
-At any time an instruction has one item in the queue of due work (``due.py``): its expiry while it is not matched, its
-next attempt to settle from then on. Only while a netting cycle closes over it, the cycle's item stands for it.
+An open instruction has exactly one scheduled task (``holdings/due.py``): its expiry while unmatched, then its next
+settlement attempt. While a netting cycle closes over it, the cycle's task replaces it.
 """
 
 from __future__ import annotations

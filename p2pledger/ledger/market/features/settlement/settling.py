@@ -1,30 +1,29 @@
-"""Settlement: how an instruction becomes irrevocable, and then final.
+"""Settlement: an instruction becomes irrevocable, then final.
 
-**Lock** is the moment of judgement. Everything that can speak against an instruction is asked then: that it is
-matched, affirmed and not held; the calendar; the permission of its makers and of everybody who gives; the venue; what
-the holders of each asset must be. If nothing does, all that is given is reserved, gross, leg by leg (delivery versus
-payment, model 1): it leaves the free units of its giver for the bucket SETTLING, under the instruction's identifier;
-and what will come to its taker counts for the limits of holders from now on. The calendar's times and the version of
-the rules are written into the instruction.
+**Lock** performs all validation: the instruction is matched, affirmed and not on hold; the calendar; the permissions of
+its makers and deliverers; the venue; each asset's holder conditions. If all pass, every leg is reserved gross (delivery
+versus payment, model 1): the units move from the deliverer's free units to the bucket SETTLING, under the instruction's
+identifier, and count toward the receiver's holder limits from then on. The calendar's times and the rules version are
+stored in the instruction.
 
-**Settle** moves only what is reserved, all legs or none, and asks nobody but orders of authority. Whatever expires, is
-switched off or changes between lock and settlement concerns new instructions only. That is why *simulate equals
-execute*: what is not locked gets the receipt of the block in which it executes, and what is locked has only one.
+**Settle** moves only reserved units, all legs or none, subject only to regulatory orders. Anything that expires, is
+disabled or changes between lock and settlement affects new instructions only. Hence *simulate equals execute*: an
+unlocked instruction gets the receipt of the block in which it executes, and a locked one has only one possible receipt.
 
-Settling an instruction that is not locked does both in one step; nothing is written where either cannot be.
+Settling an unlocked instruction does both in one step, and writes nothing if either fails.
 
-**The ledger settles by itself**: each matched instruction is in the queue of due work (``due.py``) for the settlement
-time of its day. What cannot settle then is *failing*, with a reason, and is tried again at the settlement time of the
-next business day, for 20 business days; then it is cancelled. A locked one that an order stops stays *pending*, and is
-tried every business day until it settles; if an order took what was reserved for it, the rest is given back.
-A quarantine may hold it likewise. Where a side is short and all allow it, the ledger settles the greatest part that it
-can. Parts and penalties: ``fails/``.
+**Settlement is automatic**: each matched instruction has a scheduled task (``holdings/due.py``) at the settlement time
+of its settlement date. If it cannot settle, it is *failing*, with a reason. It is retried at the settlement time of
+each business day for 20 business days, then cancelled. A locked instruction that an order stops stays *pending* and is
+retried every business day until it settles; if an order seized its reserved units, the rest is returned. A quarantine
+may hold it likewise. If a side is short and all consent, the ledger settles the largest possible part. See ``fails/``
+for parts and penalties.
 
-What is not locked before the core settles itself, from the same rows (``native/market/settlement.c``), where nothing
-speaks against it: what changes here changes there.
+The core settles unlocked instructions that pass validation, on the same rows (``native/market/settlement.c``): keep
+both in sync.
 
-The cut-off is enforced by the block's time: an attempt that the ledger makes after the cut-off of the day, because no
-block was made before or the queue was long, is late like everybody else's.
+The cut-off is enforced by block time: an automatic attempt after the day's cut-off, because no block was made earlier
+or the queue was long, is late like any other.
 """
 
 from __future__ import annotations
@@ -368,7 +367,7 @@ class SettleRule:
 
 
 def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: one attempt to settle. Its cost is the number of legs."""
+    """Scheduled task: one settlement attempt. The cost is the number of legs."""
     row = books.row(InstructionRow, reference)
     if row is None or not row.is_open or not row.is_principal:
         return 1

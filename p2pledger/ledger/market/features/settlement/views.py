@@ -1,4 +1,4 @@
-"""Instructions as one reads them: one, a page of them, what settling one would give, what became of a venue's."""
+"""Views of instructions: details, lists, settlement forecasts and a venue's report."""
 
 from __future__ import annotations
 

@@ -1,16 +1,16 @@
-"""Committed positions: units of one holding that are set aside for one venue, in the bucket COMMITTED.
+"""Committed positions: units of one holding set aside for one venue, in the bucket COMMITTED.
 
-The units of a position have three parts:
+A position has three parts:
 
-    used       open trades of the venue will deliver them; they stay until those trades end
-    reserved   the venue has reserved them for trades to come; they stay until it releases them, or the day ends
-    unused     the holder may take them back at any time
+    used       to be delivered by the venue's open trades; held until those trades end
+    reserved   reserved by the venue for future trades; held until it releases them or the day ends
+    unused     the holder may withdraw them at any time
 
-A position that the holder has committed is *capped*: the venue's trades get these units and no others. A position that
-only the venue's reservations have made is not, and keeps no unused units.
+A position committed by the holder is *capped*: the venue's trades can use only these units. A position created only by
+the venue's reservations is uncapped, and keeps no unused units.
 
-An order of authority that takes committed units ends the position and frees all of them. Open trades then still count
-as used, so ``used`` may exceed what is there; they settle from free units, or fail.
+A regulatory order that seizes committed units ends the position and frees all its units. Open trades still count as
+used, so ``used`` may exceed the balance; they settle from free units, or fail.
 """
 
 from __future__ import annotations
@@ -145,7 +145,7 @@ def _named(books: Books, reference: bytes) -> tuple[Position, CommitmentRow]:
 
 
 def return_due(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: the day has ended, or a trade has ended without taking its units."""
+    """Scheduled task: returns unused units when the day ends, or a trade ends without taking them."""
     return_unused(books, place, *_named(books, reference), 0)
     return 1
 

@@ -1,4 +1,4 @@
-"""The rules that set limits, and that commit, reserve and release units. What trades do with them: ``usage.py``."""
+"""The rules that set limits, and commit, reserve and release units. ``usage.py`` applies them to trades."""
 
 from __future__ import annotations
 

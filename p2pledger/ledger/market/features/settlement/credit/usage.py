@@ -1,16 +1,16 @@
-"""What a trade uses of limits and committed positions, from its entry to its end.
+"""A trade's usage of limits and committed positions, from entry to end.
 
-    when                                 what happens                                          function
-    a venue's trade is entered           its legs use the givers' positions at that venue      use_commitments
+    event                                effect                                                function
+    a venue's trade is entered           its legs use the deliverers' positions at that venue  use_commitments
     it is matched and all have affirmed  its legs use limits                                   use_limits
-    it is cut or replaced                the new instructions take over what it uses           pass_credit
-    just before its units are taken      what it used of positions becomes free units          draw_commitments
-    it settles or is cancelled           all that it still uses is freed                       free_credit
+    it is split or replaced              the new instructions inherit its usage                pass_credit
+    just before its units are taken      its committed units become free units                 draw_commitments
+    it settles or is cancelled           its remaining usage is released                       free_credit
 
-Limits wait for everybody's consent, or a stranger's instruction could use up a credit line. Each leg notes what it
-took of which counter, and frees exactly that: a limit that is set later does not count earlier trades.
+Limits are used only after all consent; otherwise a stranger's instruction could exhaust a credit line. Each leg records
+its usage of each counter and releases exactly that, so a limit set later ignores earlier trades.
 
-The core does the same for common trades (``native/market/credit.c``): what changes here changes there.
+The core does the same for common trades (``native/market/credit.c``): keep both in sync.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Limits and committed positions as a desk reads them: the view, the tasks, and pre-trade checks."""
+"""Views of limits and committed positions, their tasks, and pre-trade checks."""
 
 from __future__ import annotations
 

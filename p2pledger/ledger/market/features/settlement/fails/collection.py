@@ -1,8 +1,8 @@
-"""Collection: penalties are paid by direct debit, oldest first.
+"""Collects penalties by direct debit, oldest first.
 
-A market's owner sets rates and names who publishes prices, so it could make a penalty as large as it likes. It gains no
-power over anybody's money by that: the ledger debits an account only under that account's own mandate, up to its limit
-a day. What cannot be debited stays owed, and is tried again after every cut-off.
+A market's owner sets the rates and names the price publishers, so it could make a penalty arbitrarily large. This gives
+it no power over anyone's money: the ledger debits an account only under that account's own mandate, up to its daily
+limit. The uncollected amount stays owed, and is retried after every cut-off.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def debts_of(books: Books, mandate: bytes, after: bytes = b"") -> Iterator[tuple
 
 
 def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: pays the next debts of one mandate, the last one in part if need be. The cost is their number."""
+    """Scheduled task: collects a mandate's next debts, the last in part if necessary. The cost is their number."""
     mandate = books.row(Mandate, Mandate.key(reference))
     if mandate is None or not mandate.daily_limit:
         return 1

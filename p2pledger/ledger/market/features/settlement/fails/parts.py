@@ -1,11 +1,12 @@
-"""Parts: how a trade is cut, and who has to agree to that.
+"""Splitting a trade, and the required consent.
 
-An instruction always settles whole. To settle some of it, a *part* is cut off: an instruction of its own with the same
-parties and days. The original keeps its identifier and the rest. So the legs of an open instruction are what is still
-owed, and those of a settled one are what moved in its block. Market claims, views and reports need to know no more.
+An instruction always settles in full. To settle some of it, a *part* is split off as a separate instruction with the
+same parties and dates. The original keeps its identifier and the remainder. So an open instruction's legs are the
+amounts still owed, and a settled one's are the amounts moved in its block. Market claims, views and reports need
+nothing more.
 
-A trade can be cut if it has one delivery of a security, and otherwise only payments. Each payment of a part is its
-share of what is still owed, rounded down. The last piece carries the remainder, so all pieces add up to the trade.
+A trade can be split if it has one securities delivery and otherwise only payments. Each payment of a part is its share
+of the amount still owed, rounded down. The last part carries the remainder, so the parts sum to the trade.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
 """Penalties: quantity x reference price x daily rate, for each business day on which one side made a trade fail.
 
-    pending    the ledger tried the trade between opening and cut-off, and a side was short or held it back
+    pending    settlement was attempted between opening and cut-off, and a side was short or on hold
     dropped    the trade was settled, locked or cancelled by the cut-off, or the market closed the day
-    unpriced   no reference price is young enough; it is looked for after each cut-off, for 20 business days
-    lapsed     none came
-    charged    the amount stands, rounded half up. ``collection.py`` moves the money
+    unpriced   no fresh reference price exists; rechecked after each cut-off, for 20 business days
+    lapsed     no price arrived
+    charged    the amount is final, rounded half up. ``collection.py`` moves the money
 
-Only an attempt starts a penalty. So a day on which the ledger made no block in time costs nothing, without anybody
-declaring an outage. And settling never looks at penalties, so the core settles a late trade like any other.
+Only a settlement attempt starts a penalty, so a day without a timely block costs nothing and needs no declared outage.
+Settlement never reads penalties, so the core settles a late trade like any other.
 """
 
 from __future__ import annotations
@@ -120,7 +120,7 @@ def note_part(books: Books, place: BlockContext, identifier: bytes, row: Instruc
 
 
 def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work after a cut-off: drops or prices the penalties of one instruction. The cost is their number."""
+    """Scheduled task: drops or prices an instruction's penalties after a cut-off. The cost is their number."""
     row = require_instruction(books, reference)
     calendar = require_calendar(books, row.calendar)
     penalties = list(books.rows(Penalty, Penalty.prefix(reference)))

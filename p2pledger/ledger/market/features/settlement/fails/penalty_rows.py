@@ -1,4 +1,4 @@
-"""The rows of penalties, of the mandates under which they are collected, and of what is unpaid."""
+"""The rows of penalties, direct-debit mandates and unpaid debts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who sets the rules for late trades, pays penalties, settles a part, and allocates a block trade."""
+"""The rules for fail settings, penalty mandates, partial settlement and block-trade allocation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a market has set for late trades: penalty rates, the categories of its securities, retries and buy-ins."""
+"""A market's settings for late trades: penalty rates, security categories, retries and buy-ins."""
 
 from __future__ import annotations
 

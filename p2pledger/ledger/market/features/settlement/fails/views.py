@@ -1,4 +1,4 @@
-"""Late trades as one reads them: a market's rules, a party's penalties, and the tasks that follow from them."""
+"""Views of late trades: a market's rules, a party's penalties, and the resulting tasks."""
 
 from __future__ import annotations
 
