@@ -1,4 +1,4 @@
-"""The rules of calendars: who makes one, and who closes a day at short notice."""
+"""The rules that set a calendar, and close or reopen a day at short notice."""
 
 from __future__ import annotations
 

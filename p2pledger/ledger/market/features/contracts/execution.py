@@ -1,24 +1,24 @@
-"""Contracts that execute themselves: interest, redemption and exercise are paid while both parties sleep.
+"""Automatic execution of contracts: interest, redemption and exercise payments.
 
-    running     waits for the next moment of its terms
-    untold      that has come, but no publisher has told the price or rate that it needs
-    late        somebody has not got what he has to pay
+    running     waiting for the next event in its terms
+    untold      the event is due, but a required price or rate is not published
+    late        a party cannot make a payment
     ended       as agreed
-    dissolved   by both sides, or because neither could pay
-    defaulted   one side did not pay in time, and the other has his collateral
+    dissolved   by both parties, or because neither could pay
+    defaulted   one party did not pay in time, and the other has its collateral
 
-When a moment comes, all that the terms say of it is reckoned once (``p2pledger/contracts``), summed up for each asset,
-and made a whole number of its smallest units; what is left below them waits for the next payment. Then everything is
-paid or nothing is. Who is short has as much time as the terms give him:
+All events due at one time are computed once (``p2pledger/contracts``), summed per asset, and rounded to whole smallest
+units; the fraction carries over to the next payment. The payments are then made atomically. The terms set the deadlines
+for a party that is short:
 
-    until ``gracePeriod`` is over          nothing happens to him
-    from then on                           his collateral pays as well
-    until ``delinquencyPeriod`` is over    what he is late with bears ``delinquencyRate``, by 365 days a year
-    then                                   he defaults
+    until ``gracePeriod`` ends          no consequence
+    from then on                        its collateral is also used to pay
+    until ``delinquencyPeriod`` ends    arrears accrue ``delinquencyRate``, on a 365-day year
+    then                                it defaults
 
-What he has pledged goes to the other side up to what he owes: what he is late with and, of a loan, all that he has not
-paid back. If money does not cover that, securities go whole, for nobody here says what they are worth. A margin
-agreement (``margin.py``) does: under it he loses only as many as cover what the contract is worth.
+The defaulter's collateral goes to the other party up to the amount owed: the arrears and, for a loan, the outstanding
+balance. If money does not cover that, all pledged securities go, since they have no valuation here. A margin agreement
+(``margin.py``) values them, so under one the defaulter loses only enough to cover the contract's value.
 """
 
 from __future__ import annotations
@@ -252,7 +252,7 @@ def end(
 
 
 def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: a moment of a contract has come, or another try to pay."""
+    """Scheduled task: executes a contract's due events, or retries a payment."""
     row = books.row(ContractRow, ContractRow.key(reference))
     if row is None or row.ended_ms:
         return 1

@@ -1,15 +1,15 @@
-"""Variation margin: the side against which a contract stands keeps it covered, day by day, while both sleep.
+"""Variation margin: the ledger keeps a contract's exposure collateralised daily.
 
-At the settlement time of each business day the ledger values the contract: by a published mark, or a loan by what is
-lent. What exceeds the threshold must be covered by what the debtor has pledged: money at par, eligible securities at
-their published price less their haircut.
+At the settlement time of each business day the ledger values the contract at a published mark, or a loan at the amount
+lent. The debtor's collateral must cover the exposure above the threshold: money at par, eligible securities at their
+published price less the haircut.
 
-    too little is pledged    the ledger pledges the rest from the debtor's free money, whole or not at all
-    he has not got it        a margin call: he has a task, and it is tried every hour
-    ``gracePeriod`` is over  he defaults (``contracts.close_out``)
-    too much is pledged      money goes back; securities stay until the other side releases them
+    too little collateral    the ledger pledges the rest from the debtor's free money, in full or not at all
+    too little free money    a margin call: the debtor gets a task, and the ledger retries hourly
+    ``gracePeriod`` ends     the debtor defaults (``execution.close_out``)
+    excess collateral        money is returned; securities stay until the other party releases them
 
-Without a value that is young enough nothing moves, nobody defaults, and the publishers have a task.
+Without a fresh value nothing moves, no party defaults, and the publishers get a task.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ def _wake(books: Books, margin: MarginRow, time_ms: int) -> None:
 
 
 def call_margin(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: values a contract, and brings what is pledged for it up to date."""
+    """Scheduled task: values a contract and adjusts its collateral."""
     row, margin = require_contract(books, reference), books.row(MarginRow, MarginRow.key(reference))
     assert margin is not None, "margin is due that nobody has agreed on"
     contract, mark = None, books.mark()

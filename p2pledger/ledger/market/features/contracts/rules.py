@@ -1,4 +1,4 @@
-"""The rules of contracts: who agrees on them, secures them, uses their rights, ends them, and tells them prices."""
+"""The rules that agree, collateralise, exercise and end contracts, and publish prices and rates."""
 
 from __future__ import annotations
 

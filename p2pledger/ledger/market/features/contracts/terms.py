@@ -1,4 +1,4 @@
-"""Terms on the ledger: how they are judged before anybody signs, and reckoned with its calendars and publishers."""
+"""Validates contract terms before signing, and evaluates them with the ledger's calendars and publishers."""
 
 from __future__ import annotations
 

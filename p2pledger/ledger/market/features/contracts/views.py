@@ -1,4 +1,4 @@
-"""What a party has agreed upon: its contracts, how far they have come, and whom they wait for."""
+"""Views of a party's contracts: their terms, progress and outstanding actions."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""Bonds that service themselves: the ledger announces each coupon and the redemption from the bond's terms.
+"""Automatic bond servicing: the ledger announces each coupon and the redemption from the bond's terms.
 
-Issuer and depository sign the terms once. They are those of a PAM (``p2pledger/contracts``), written for ``per`` units.
-Each payment becomes a corporate action (``servicing.py``) when the record day before it has ended, so holders see
-the next one. The ledger draws the money from the issuer's account on the payment day.
+The issuer and the depository sign the terms once, as an ACTUS PAM (``p2pledger/contracts``) for ``per`` units. Each
+payment becomes a corporate action (``servicing.py``) when the previous record date has ended, so holders see the next
+one. The ledger debits the issuer's account on the payment date.
 
-A floating rate is fixed on its reset day, from the publishers that the terms name. While all are silent the bond waits,
-and they have a task. A payment whose record day has passed meanwhile goes to the holders of the day on which it is
-announced: nobody knows the register of an earlier day any more.
+A floating rate is fixed on its reset date, from the publishers named in the terms. Until one publishes, the bond waits
+and they have a task. If a record date passes meanwhile, the payment goes to the holders on the announcement date: the
+earlier register is no longer known.
 """
 
 from __future__ import annotations
@@ -165,7 +165,7 @@ def _wake(books: Books, row: BondRow, time_ms: int) -> None:
 
 
 def service_bond(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: fixes the next rate of a bond, or announces its next payment."""
+    """Scheduled task: fixes a bond's next rate, or announces its next payment."""
     asset = reference[:16]
     row = books.row(BondRow, BondRow.key(asset))
     assert row is not None, "a bond is due that has no terms"

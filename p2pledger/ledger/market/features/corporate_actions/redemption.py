@@ -1,12 +1,12 @@
-"""Redemption: a bond is paid back, and its units cease to be.
+"""Redemption: a bond is repaid and its units are destroyed.
 
-No holders are written down for it: each unit is itself the claim to its money. When the record day ends, the number of
-units in the register is fixed (``MaturityGuard``), and with it what the issuer pays in. From the payment day on the
-ledger goes through the holders in pieces, and exchanges their free units for money.
+No holders are recorded: each unit is itself the claim to its money. The end of the record date fixes the number of
+units in the register (``MaturityGuard``), and so the amount that the issuer pays in. From the payment date the ledger
+processes the holders in batches and exchanges their free units for money.
 
-Units on which somebody has a right stay as they are: pledged, locked, in escrow, reserved for a trade, or held by an
-order. Their money waits in the bucket PAID_IN, where neither the issuer nor his creditors reach it. So each right keeps
-its worth, and ends by its own rules. The ledger comes back every business day, and pays whoever has the units free.
+Encumbered units stay in place: pledged, locked, in escrow, reserved for a trade, or held by an order. Their money waits
+in the bucket PAID_IN, out of reach of the issuer and its creditors, so each right keeps its value and ends by its own
+rules. The ledger retries every business day and pays the holders of freed units.
 """
 
 from __future__ import annotations

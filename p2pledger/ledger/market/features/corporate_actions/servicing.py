@@ -1,21 +1,20 @@
-"""Servicing: an instrument pays its holders by itself, whether there are ten of them or a hundred thousand.
+"""Asset servicing: the ledger pays an instrument's holders, however many there are.
 
-    announced     by the issuer and the keeper of the register; corrected or withdrawn until its record day ends
-    recording     the holders are written down as they were then (``conditions/corporate_actions.py``)
-    recorded      what each gets is known, and what all get; the issuer pays it in, if he has not yet
-    paying        from the settlement time of the payment day on, holder after holder
-    paid          what was left over is the issuer's again. Who got how much is kept for 20 business days, for the
-                  market claims of trades that settle late (``settlement/market_claims.py``)
+    announced     by the issuer and the register's keeper; can be corrected or withdrawn until the record date ends
+    recording     the holders of record are being stored (``conditions/corporate_actions.py``)
+    recorded      each entitlement and the total are known; the issuer pays in, unless it already has
+    paying        holder by holder, from the settlement time of the payment date
+    paid          the remainder returns to the issuer. Entitlements are kept for 20 business days, for market
+                  claims on trades that settle late (``settlement/market_claims.py``)
 
-A redemption needs no holders written down (``redemption.py``). A bond can announce by itself (``bonds.py``).
+A redemption records no holders (``redemption.py``). A bond can announce its payments automatically (``bonds.py``).
 
-What the issuer pays in leaves his free money for the bucket PAID_IN, under the action's identifier: from then on it is
-there for the holders, and no order over the issuer stops it. If it is not there on the payment day, nobody is paid, for
-then some would get all and others nothing. The action waits, and pays in the block after the money has come.
+The issuer's funding moves from its free money to the bucket PAID_IN, under the action's identifier. It is then reserved
+for the holders, and no order over the issuer stops it. If it is missing on the payment date, no holder is paid, since
+otherwise some would get everything and others nothing. The action pays in the block after the money arrives.
 
-Writing down and paying are due work in pieces, which share the budget of each block with all else that is due. A piece
-writes into the state how far it has come. So it makes no difference where a block ends, or a node is started again,
-and nobody is paid twice.
+Recording and paying are scheduled tasks that run in batches and share each block's budget with other tasks. Each batch
+stores its progress in the state, so block boundaries and restarts make no difference, and no holder is paid twice.
 """
 
 from __future__ import annotations
@@ -314,7 +313,7 @@ def _piece(place: BlockContext) -> int:
 
 
 def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: writes down the next holders, as they were when the record day ended. The cost is their number."""
+    """Scheduled task: records the next holders as of the end of the record date. The cost is their number."""
     row = require_action(books, reference)
     if row.status is not ActionStatus.RECORDING:
         return 1
@@ -335,7 +334,7 @@ def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: pays the next holders, and forgets them when no claims can come any more. The cost is their number."""
+    """Scheduled task: pays the next holders; deletes their rows once no claim can arise. The cost is their number."""
     row = require_action(books, reference)
     if row.status is ActionStatus.PAID:
         return _forget_holders(books, place, reference, row)

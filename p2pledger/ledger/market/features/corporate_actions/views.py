@@ -1,4 +1,4 @@
-"""What instruments pay: the corporate actions of an asset, and what a party is due from all of them."""
+"""Views of an asset's corporate actions, and of a party's income from all actions."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""Posted drafts: the ledger collects the consent of several accounts to the same operations, until a deadline.
+"""Posted drafts: the ledger collects several accounts' consent to the same operations, until a deadline.
 
-A signature on a transaction holds for a window of heights, which a busy network passes in minutes. So each account
-signs a draft by a fresh transaction of its own, and the ledger remembers that it did. The last account sends
-``execute_draft`` followed by the operations themselves. They are ordinary operations of an ordinary transaction: fees,
-limits, receipts and reports need to know nothing of drafts. Only the check of authority asks ``signed_before``.
+A transaction's signature is valid for a window of heights, which a busy network passes in minutes. So each account
+signs a draft in a fresh transaction of its own, and the ledger records it. The last account sends ``execute_draft``
+followed by the operations. They run as in any transaction, so fees, limits, receipts and reports are unaware of drafts.
+Only the authorisation check calls ``signed_before``.
 
-``sign_draft`` refuses the last signature, so no draft is ever complete and not executed. A signature counts only while
-the account has the policy under which it signed: what a thief signed ends with the stolen key.
+``sign_draft`` refuses the last signature, so a draft is never complete but unexecuted. A signature counts only while
+the account keeps the policy under which it signed: replacing a stolen key voids the thief's signatures.
 """
 
 from __future__ import annotations
@@ -258,7 +258,7 @@ class DeclineDraftRule:
 
 
 def expire_draft(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: ends a draft after its deadline, and later deletes it."""
+    """Scheduled task: expires a draft after its deadline, and later deletes it."""
     row = _require(books, reference)
     if row.status is DraftStatus.OPEN:
         _end(books, place, reference, replace(row, status=DraftStatus.EXPIRED))

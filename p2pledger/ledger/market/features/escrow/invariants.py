@@ -1,4 +1,4 @@
-"""Invariants of escrows and of encumbrances in general."""
+"""Invariants of escrows, and of all other encumbrances."""
 
 from __future__ import annotations
 

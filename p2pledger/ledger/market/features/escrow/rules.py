@@ -1,17 +1,17 @@
-"""Escrow: units set aside for a beneficiary, who gets them when all conditions are met, or does not.
+"""Escrow: units set aside for a beneficiary, who receives them if all conditions are met.
 
-Opening moves them from the owner's free units into the bucket ESCROWED, under the escrow's identifier. There they stay
-until one of three things happens: somebody shows that the conditions are met (*fulfilled*); the beneficiary renounces
-(*returned*); the time is over, and the ledger gives them back by itself (*expired*).
+Opening moves them from the owner's free units to the bucket ESCROWED, under the escrow's identifier. They stay there
+until the conditions are proved (*fulfilled*), the beneficiary renounces them (*returned*), or the deadline passes and
+the ledger returns them (*expired*).
 
-The conditions are any of these, and all that are named: a number of named accounts sign the fulfilment; the block's
-time, or its height, has come; the bytes behind a SHA-256 hash are shown (as in contracts that span two ledgers).
-Anybody may show them, for the units go to the beneficiary whoever does. Whether he may hold the asset is judged then.
+An escrow names any of these conditions, and all named must hold: a threshold of named accounts sign the fulfilment; a
+block time or height is reached; a SHA-256 preimage is revealed (as in cross-ledger contracts). Anyone may submit the
+proof, since the units always go to the beneficiary. Its eligibility to hold the asset is validated then.
 
-Until then title, income and votes are the owner's (``buckets.FACTS``). The owner is usually who opened the escrow; an
-order of authority may give the title to another, for all of it or a part, and the escrow goes on (``pass_on``): its
-*parts* say whose the units are and to whom they would go back. While an order stops an escrow its time does not run: it
-expires a day after the last day on which it was stopped, at the earliest.
+Until then title, income and votes are the owner's (``buckets.FACTS``). A regulatory order may pass title to all or some
+of the units while the escrow continues (``pass_on``): its *parts* record the owners, to whom the units would return. An
+order that stops an escrow suspends its deadline: it expires no earlier than a day after the last day on which it was
+stopped.
 """
 
 from __future__ import annotations
@@ -241,7 +241,7 @@ def pass_on(books: Books, identifier: bytes, source: bytes, target: bytes, amoun
 
 
 def expire_escrow(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: an escrow's time is over, and it is given back; while an order stops it, it gets another day."""
+    """Scheduled task: returns an expired escrow, or extends it by a day while an order stops it."""
     row = books.row(EscrowRow, reference)
     if row is None or row.status is not EscrowStatus.OPEN:
         return 1

@@ -1,10 +1,12 @@
-"""Governance: how the members change the network by vote (docs/operating/governance.md). Nothing here moves a unit.
+"""Governance by member vote (docs/operating/governance.md). Nothing here moves a unit.
 
-count.py     from ballots to an outcome; it knows no state
-rows.py      proposals, ballots, voting rules and the operator in the state
-seats.py     who votes, and changes of the validators
-members.py   changes of members and readers
-changes.py   makes the changes of an option, for real or on trial
-progress.py  decides and enacts proposals when their time has come
-rules.py     the operations
+count.py           tallies ballots; stateless
+rows.py            proposals, ballots, voting rules, the operator
+seats.py           voters and validator changes
+members.py         member and reader changes
+changes.py         applies or dry-runs an option
+progress.py        decides and enacts proposals
+rules.py           the operations
+views.py           proposals and pending votes
+rulebook_view.py   all rules in force
 """

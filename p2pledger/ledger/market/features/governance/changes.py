@@ -1,6 +1,6 @@
-"""Makes the changes of one option. A trial runs the same code and then forgets what it wrote.
+"""Applies the changes of one option. A dry run executes the same code and discards its writes.
 
-Any one voter can ask for a trial, so it leaves out what is dear and cannot fail: the flags of all assets and accounts.
+Any voter can request a dry run, so it skips a costly step that cannot fail: updating all asset and account flags.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Counts ballots. A vote of yes or no is a ranking of two options, so one count serves all methods.
+"""Tallies ballots. A yes/no vote is a ranking of two options, so one tally serves all methods.
 
-Ranked votes follow the Schulze method with winning votes: an option wins if no other has a stronger path of pairwise
-victories to it than it has back. Several may win so. The lowest number breaks that tie, and 0 is no change.
+Ranked votes use the Schulze method with winning votes: an option wins if no other has a stronger path of pairwise
+victories to it than it has in return. Among several winners the lowest number wins, and 0 means no change.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How a vote admits and expels members and readers, and changes roles."""
+"""Voted admission, expulsion and roles of members and readers."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Decides proposals and enacts them.
+"""Decides and enacts proposals.
 
-Governance has timers of its own, which a block looks at before any due work. So a long queue of settlements delays no
-deadline, and no vote that would shorten that queue. Its items of due work do nothing but ask for a block.
+Governance has its own timers, which a block checks before any scheduled task. So a long settlement queue delays no
+deadline, nor a vote that would shorten that queue. Its scheduled tasks only trigger a block.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _MOST_STEPS: Final = 8
 
 
 def wake(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work that only had to bring this block about."""
+    """Scheduled task: does nothing; it exists only to trigger this block."""
     return 1
 
 

@@ -1,4 +1,4 @@
-"""The rows of table GOVERNANCE about proposals and how they are decided. Kinds 0 to 3 belong to ``conditions/``."""
+"""The GOVERNANCE rows for proposals and voting rules. Row kinds 0 to 3 belong to ``conditions/``."""
 
 from __future__ import annotations
 

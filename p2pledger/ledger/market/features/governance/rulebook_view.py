@@ -1,4 +1,4 @@
-"""The view of all rules in force, as entries of one shape: two heights can be compared without knowing the sections."""
+"""The view of all rules in force, as uniform entries: two heights can be compared without knowing the sections."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The operations of governance. No permission reaches them, so nobody can shut out those who could open again."""
+"""The governance operations. Permissions do not apply to them, so voters can never be locked out."""
 
 from __future__ import annotations
 

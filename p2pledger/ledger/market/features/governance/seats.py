@@ -1,4 +1,4 @@
-"""Seats: who votes, and how a vote changes the validators of the first epoch that is not fixed yet."""
+"""Voters, and voted changes to the validator set of the first epoch that is not yet fixed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Views of proposals, and the votes that wait for a member."""
+"""Views of proposals, and of a member's pending votes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Listing: how an asset becomes an instrument, when it is active, whose issuer is accredited, and where it trades."""
+"""The rules that describe an instrument, set its status, accredit its issuer and set its venues."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Mirrors: assets that repeat what a register outside the ledger holds. They carry no title and never count in supply.
+"""Mirrors: assets that replicate an external register. They carry no title and never count toward supply.
 
-Day by day the mirror's depository states the total of that register, with the hash of its statement. The ledger notes
-beside it what it holds itself; a *difference* is seen by everybody, and explained by nobody but the depository. A
-statement is never replaced: a correction is part of the next day's.
+Each day the mirror's depository reports the external total, with the hash of that register's statement. The ledger
+records its own total beside it; any *difference* is public, and only the depository explains it. A statement is never
+replaced: corrections go into the next day's.
 """
 
 from __future__ import annotations

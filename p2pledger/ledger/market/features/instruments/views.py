@@ -1,7 +1,7 @@
-"""Breaks: mirrors that do not hold what their registers outside do.
+"""Breaks between mirrors and their external registers.
 
-A statement is never replaced, so a break does not go away: it is *open* until a later statement about the same mirror
-agrees, and can be listed after that.
+A statement is never replaced, so a break is never deleted: it is *open* until a later statement for the same mirror
+agrees, and can still be listed afterwards.
 """
 
 from __future__ import annotations

@@ -1,20 +1,19 @@
-"""Links: how units of an instrument move from one register to another, and that none is made or lost by it.
+"""Links: moving an instrument's units between registers while conserving their total.
 
-Each depository writes in its own register alone. What it lets in from another register, and out to it, stands in a
-*standing link*, which both have signed: one instrument, one direction, a limit, an end. Under it an owner *crosses*
-units by himself: they leave his holding in the one register and arrive in the other one, in the same transaction as
-their sale if he likes. Neither depository signs again, and where no link stands neither can write in the other's
-register.
+Each depository writes only to its own register. A *standing link*, signed by both depositories, allows movements of one
+instrument in one direction, with a limit and an expiry. Under it an owner *crosses* units without further depository
+signatures: they leave its holding in one register and arrive in the other, optionally in the same transaction as their
+sale. Without a link neither depository can write to the other's register.
 
-    LINKS      (from, to, instrument)  the terms, and how many units ever crossed by it
-    FLOWS      asset                   in and out of one register, over all links (``move.py`` writes it)
+    LINKS      (from, to, instrument)  the terms, and the cumulative units crossed
+    FLOWS      asset                   a register's inflow and outflow over all links (written by ``market/move.py``)
     CROSSINGS  id                      one crossing: out of one register and into exactly one other
 
-A link's *limit* is on what stands in the other register by it: what crossed less what came back by the link of the
-opposite direction. Units that go home never meet it.
+A link's *limit* caps the net position in the other register: units crossed less units returned over the opposite link.
+It never applies to units returning home.
 
-``check_registers`` recomputes from rows alone that each register adds up: opening + issued - redeemed + in - out, each
-out with exactly one in.
+``check_registers`` verifies from the rows alone that each register balances (opening + issued - redeemed + in - out),
+and that each outflow has exactly one inflow.
 """
 
 from __future__ import annotations

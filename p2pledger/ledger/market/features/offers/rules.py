@@ -1,10 +1,10 @@
-"""Standing offers: something for something, with whoever takes it, at once.
+"""Standing offers: an exchange that settles at once with any account that takes it.
 
-All that an offer gives is set aside when it is placed (bucket ESCROWED, under the offer's identifier): it cannot be
-promised twice, and whoever takes it can rely on it. Taking moves both sides in one operation, or neither; guards are
-asked then, for both sides. What nobody takes goes back when it is withdrawn or has expired.
+The offered units are reserved at placement (bucket ESCROWED, under the offer's identifier), so they cannot be promised
+twice and a taker can rely on them. Taking moves both sides atomically, and guards validate both then. Untaken units
+return on withdrawal or expiry.
 
-The core places offers by the same rule (``native/market/offers.c``): what changes here changes there.
+The core places offers by the same rule (``native/market/offers.c``): keep both in sync.
 """
 
 from __future__ import annotations
@@ -200,7 +200,7 @@ def withdraw_for_order(books: Books, place: BlockContext, identifier: bytes) -> 
 
 
 def expire_offer(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: an offer that has expired is given back. No order of authority forbids a return to its owner."""
+    """Scheduled task: returns an expired offer's units. No regulatory order forbids a return to the owner."""
     row = books.row(OfferRow, reference)
     if row is not None:
         end_offer(books, place, reference, row, 0)

@@ -1,4 +1,4 @@
-"""Whether orders and escrows agree with themselves and with the rows they are about: for checks, not for clients."""
+"""Invariants of regulatory orders and of the rows and flags they affect. For checks, not for clients."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The rules of orders of authority: who may make them, over what, and how one appeals.
+"""The rules that issue and appeal regulatory orders.
 
-What a power does to a unit says the table of ``powers.py``; what an order holds, ``held.py``; how it takes,
-``seizure.py``.
+``conditions/powers.py`` gives a power's effect on a unit, ``conditions/held.py`` computes holds, and ``seizure.py``
+seizes.
 """
 
 from __future__ import annotations
@@ -293,7 +293,7 @@ def _concerns(books: Books, order: OrderRow, party: bytes) -> bool:
 
 
 def expire_order(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: the time of an order is over. The cost is the number of subjects that it reached."""
+    """Scheduled task: expires an order. The cost is the number of subjects that it affected."""
     order = books.row(OrderRow, reference)
     if order is None or order.status is not OrderStatus.STANDING:
         return 1

@@ -1,21 +1,21 @@
-"""Takings: how a clawback or a forced transfer reaches units, bucket by bucket, as the table of powers says.
+"""Seizure: applies a clawback or forced transfer bucket by bucket, following ``conditions/powers.py``.
 
-``take_all`` looks through the buckets in the order that the order names, and through the spots in each. For the units
-of a spot the table gives the outcome:
+``take_all`` visits the buckets in the sequence that the order names, and every spot in each. The outcomes are:
 
-    effective now                      what the owner himself set going (a payment that waits) is cancelled; the units
-                                       go to the target
-    effective when encumbrance ends    the order is attached to them: what comes back from the spot goes to the target
-                                       (``order_guard.py``), what the prior right takes is lost to the order
-    attaches to proceeds               the same, and of all that the holder receives by the same settlement, in this
-                                       account or another of the same party, the order holds the same share, rounded up
-    transfers subject to prior right   the title goes to the target; controller, or escrow with its conditions, stay
-    refused                            the whole order is
+    effective now                      the owner's own pending action (a queued payment) is cancelled; the units go to
+                                       the target
+    effective when encumbrance ends    the order attaches: units that return from the spot go to the target
+                                       (``conditions/order_guard.py``); units that the prior right takes are lost
+    attaches to proceeds               likewise, and the order holds the same share, rounded up, of the holder's
+                                       receipts in that settlement, in any account of the same party
+    transfers subject to prior right   title passes to the target; the controller, or the escrow and its conditions,
+                                       remain
+    refused                            the whole order is refused
 
-What is nobody's right, such as a standing offer, gives way whatever the outcome in its bucket: the order withdraws it.
-What keeps the units of a spot, and how it gives way, says ``market/catalogue.py``.
+An encumbrance that gives no one a right, such as a standing offer, is withdrawn whatever its bucket's outcome. Each
+feature declares its encumbrances and how they yield (``market/feature.py``).
 
-Two orders never reach the same units of an encumbrance: what is attached to one is not there for the next.
+Two orders never attach to the same encumbered units.
 """
 
 from __future__ import annotations

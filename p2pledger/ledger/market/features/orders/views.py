@@ -1,4 +1,4 @@
-"""Orders of authority, and what the rules of permission decide."""
+"""Views of regulatory orders and of permission decisions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Registration: how an account becomes a party, and how accounts get an owner and a custodian."""
+"""The rules that register a party, and an account's owner and custodian."""
 
 from __future__ import annotations
 

@@ -1,25 +1,24 @@
-"""Payments between customers of two banks, settled in the banks' reserves one by one, as they come (gross).
+"""Interbank customer payments, settled gross in the banks' reserves as they arrive.
 
-A payment that its reserves cover is made at once: the payer's bank burns the amount, its reserves go to the payee's
-bank, and that one mints the amount for the payee. Either all of this happens or none.
+A payment covered by reserves settles at once and atomically: the payer's bank burns the amount, its reserves move to
+the payee's bank, and that bank mints the amount for the payee.
 
-One that they do not cover, or that comes while others of the same bank wait, *waits*. Its amount lies in the payer's
-bucket PENDING, and it stands in the queue of its bank's money, first come, first served: nothing overtakes, so that a
-small payment cannot starve a great one. A customer cannot hold up a whole bank by that: the bank may cancel whatever
-waits. The queue is tried
+A payment *waits* if reserves are insufficient or the same bank has other payments waiting. Its amount is held in the
+payer's bucket PENDING, and it joins the queue of its bank's money. The queue is strictly FIFO, so small payments cannot
+starve a large one. A customer cannot block a bank, because the bank may cancel any queued payment. The queue is retried
 
-* when the time of its first payment has come: a second after it began to wait, then after 2, 4, ... up to 60; those
-  behind it have a time only when they expire, so that a long queue is no long agenda;
-* at once, when another becomes the first;
-* in the next block, when reserves came in by a payment from another bank;
-* by ``release_payment``, when reserves came in otherwise.
+* on the first payment's timer: after 1 second, then 2, 4, ... up to 60. Later payments schedule only their expiry, so a
+  long queue causes few scheduled tasks;
+* at once, when another payment becomes the first;
+* in the next block, when reserves arrive by a payment from another bank;
+* by ``release_payment``, when reserves arrive in any other way.
 
-A payment against which something else moves in the same transaction (securities, say) must not wait while that moves:
-it says so, and is refused where it would have to.
+A payment made against another movement in the same transaction (securities, for example) must not be queued. It
+declares this, and is refused if it would have to wait.
 
-What waits is returned to the payer when he or his bank cancels it, when it expires, and when something else than
-reserves stands in its way (the payee's bank is under quarantine, an order of authority reaches one of the sides): it
-would hold up the others.
+A queued payment returns to the payer when the payer or its bank cancels it, when it expires, or when anything other
+than reserves blocks it (the payee's bank is quarantined, a regulatory order affects either side), since it would block
+the queue.
 """
 
 from __future__ import annotations
@@ -269,7 +268,7 @@ def _try_to_give_back(books: Books, place: BlockContext, identifier: bytes, paym
 
 
 def retry_payment(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Due work: the time to try a waiting payment has come, or it has expired. The cost is what was looked at."""
+    """Scheduled task: retries or expires a queued payment. The cost is the number of payments examined."""
     payment = books.row(Payment, reference)
     if payment is None or payment.status is not PaymentStatus.WAITING:
         return 1

@@ -1,4 +1,4 @@
-"""The money of a currency: what circulates, what stands behind it, and what waits."""
+"""A currency's money supply: circulation, backing and queued payments."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Porting: the customers of an expelled member take their holdings to another custodian, without its signature."""
+"""Porting: an expelled member's customers move their holdings to another custodian without its signature."""
 
 from __future__ import annotations
 

@@ -1,17 +1,17 @@
-"""Key recovery: an account gets new keys without its present ones.
+"""Key recovery: replaces an account's keys without using the current ones.
 
-The ledger cannot tell an owner from a thief who has the owner's key, nor honest guardians from dishonest ones. So
-nobody decides alone, and every step waits long enough for the others to see it:
+The ledger cannot distinguish an owner from a thief with the owner's key, nor honest guardians from dishonest ones. So
+no party decides alone, and every step waits long enough for the others to notice:
 
-* The present keys cannot stop a recovery. ``set_policy`` does not touch it. A change of guardians waits for the time
-  lock, waits on while a recovery runs, and is dropped when that completes.
-* The present keys together with any one guardian can. A change of guardians whose time has come then takes effect at
-  once, so dishonest guardians cannot keep their place by starting again.
-* Two regulators overrule both. Their order replaces a recovery by guardians, and removes the guardians when it
-  completes, since a thief may have named them. It lapses if either regulator has lost its role or changed its keys.
-* No order reaches an account that votes in governance: two regulators could take over the network otherwise.
+* The current keys cannot stop a recovery, and ``set_policy`` does not affect it. A change of guardians waits for the
+  time lock and for any running recovery, and is dropped if that recovery completes.
+* The current keys plus any one guardian can stop it. A change of guardians that is due then takes effect at once, so
+  dishonest guardians cannot stay in place by restarting.
+* Two regulators override both. Their order replaces a recovery by guardians and, on completion, removes the guardians,
+  whom a thief may have named. It lapses if either regulator loses its role or changes its keys.
+* No order applies to an account that votes in governance: otherwise two regulators could take over the network.
 
-A suspended account has a policy that nobody can satisfy. The core and the rules about readers obey it like any other.
+A suspended account has an unsatisfiable policy. The core and the read-access rules treat it like any other policy.
 """
 
 from __future__ import annotations
@@ -231,7 +231,7 @@ class CancelRecoveryRule:
 
 
 def complete_recovery(books: Books, place: BlockContext, account: bytes) -> int:
-    """Due work: the time lock has ended."""
+    """Scheduled task: completes a recovery when its time lock ends."""
     row = pending_recovery(books, account)
     if row is None:
         raise Refused(Reason.NO_RECOVERY)
@@ -248,7 +248,7 @@ def complete_recovery(books: Books, place: BlockContext, account: bytes) -> int:
 
 
 def change_guardians(books: Books, place: BlockContext, account: bytes) -> int:
-    """Due work: puts a waiting recovery policy into force, if its time has come and no recovery runs."""
+    """Scheduled task: applies a pending recovery policy, if it is due and no recovery is running."""
     change = books.row(GuardiansChange, GuardiansChange.key(account))
     if change is not None and change.effective_ms <= place.time_ms and pending_recovery(books, account) is None:
         row = GuardiansRow(change.guardians, change.threshold, change.lock_hours, change.may_suspend)

@@ -1,4 +1,4 @@
-"""Key recovery, for the account and its guardians. A time lock protects only those who hear that it runs."""
+"""Recovery views for the account and its guardians: a time lock protects only parties that know of it."""
 
 from __future__ import annotations
 

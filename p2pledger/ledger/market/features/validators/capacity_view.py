@@ -1,4 +1,4 @@
-"""Capacity: what a block may hold, how full blocks are, what validators attest, and what came of it."""
+"""The capacity view: block limits, utilisation, validators' attestations and resulting decisions."""
 
 from __future__ import annotations
 

@@ -1,15 +1,15 @@
-"""Elastic capacity: within voted bounds, ``block_bytes`` follows what validators attest.
+"""Elastic capacity: ``block_bytes`` follows attested latency, within voted bounds.
 
-The ledger counts the blocks of a *period*, and keeps each validator's newest attestation of it. The first block ten
-minutes or more after its start ends it, by the first line that applies:
+The ledger counts the blocks of a *period* and keeps each validator's latest attestation for it. The first block at
+least ten minutes after its start ends it, by the first line that applies:
 
     more than f of the weight has not attested                                 hold
     the weighted median is above the objective plus the dead band              lower by a factor
     it is below the objective less the band, and 80 % of blocks 80 % full      raise by a step
     otherwise                                                                  hold
 
-With at most f missing, honest validators are the majority of those who attested, so the median lies between two honest
-values. Nothing is due at the end of a period: an idle network decides with its next block, on the same facts.
+With at most f missing, honest validators are a majority of the attesters, so the median lies between two honest values.
+No task is scheduled for a period's end: an idle network decides in its next block, on the same data.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Who signed twice, as far as it was reported to the ledger."""
+"""The view of double-signing reported to the ledger."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The rules about who keeps the ledger: validators are seated by a quorum of those before them, and culprits excluded.
+"""The rules that change the validator set: a quorum of validators seats its successors, and offenders are excluded.
 
-Both operations carry their own proof, signatures of validators, so that whoever pays the fee may hand them in. The
-sets of the present epoch and the next are fixed when they are used; what can still be changed is the one after.
+Both operations carry validators' signatures as proof, so anyone who pays the fee may submit them. The sets of the
+current and next epochs are already fixed; the first that can change is the one after.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
-"""The rules of native money: it is paid, put behind a key as a stake, and taken back.
+"""The rules that pay, stake and unstake native money.
 
-A stake is a row of its own (``tables.Stake``). What is staked is not free, so nothing else can spend, lock or
-restrict it, and no transfer of a security touches its age: only its owner takes it back, and only a block that is
-produced with it (pos) starts its age anew. Table STAKED sums the stakes behind each key, so that an election reads
-one row a candidate.
+A stake is a separate row (``tables.Stake``). Staked money is not free, so nothing else can spend, lock or restrict it,
+and no securities transfer affects its age. Only its owner can withdraw it, and only producing a block with it (pos)
+resets its age. The table STAKED sums the stakes of each key, so an election reads one row per candidate.
 """
 
 from __future__ import annotations
