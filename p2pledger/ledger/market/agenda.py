@@ -1,16 +1,15 @@
-"""The agenda: does what is due, first in a block, within a budget.
+"""Runs the scheduled tasks at the start of a block, within a budget.
 
-    decide and enact the proposals whose time has come
-    end the record days whose time has come
-    while the first item's time is not after the block's, and the budget is not spent:
-        take it out of the queue; let its handler do it in books of its own; add its cost
+    decide and enact the proposals that are due
+    end the record dates that are due
+    while the first task is due at the block's time, and budget remains:
+        dequeue it; run its handler in separate books; add its cost
 
-The first item always runs, the last may exceed the budget, and the rest carries over to the next block. What a handler
-puts into the queue for a time that has come is done in the same block, if the budget lasts.
+The first task always runs, the last may exceed the budget, and the rest carry over to the next block. A task that a
+handler schedules for a time already reached runs in the same block, if budget remains.
 
-A handler settles, expires or returns, and writes what came of it, success or failure, into its own object: nobody else
-would hear of it. It therefore never refuses. One that does is a fault of this program: the item's books are dropped,
-and with them everything that it did; the queue goes on, and the node says so in its log.
+A task has no receipt, so its handler records success or failure in the task's own object and never refuses. A refusal
+is a bug: the task's writes are discarded, the queue continues, and the node logs the fault.
 """
 
 from __future__ import annotations

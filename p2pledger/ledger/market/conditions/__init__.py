@@ -1,4 +1,4 @@
-"""Who may, and what stands: parties, permissions, instruments, money, orders. Nothing here moves a unit."""
+"""Rows that guards and several features read. Nothing here moves a unit."""
 
 from typing import TYPE_CHECKING
 

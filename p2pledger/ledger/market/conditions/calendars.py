@@ -1,21 +1,22 @@
-"""Calendars: which days are business days, and what the clock of a market says to a block's time.
+"""Business calendars: business days, opening times and cut-offs.
 
-A day is a number of days since 1970-01-01, a Thursday; a time is the block's, in ms of UTC. All questions are asked of
-a ``CalendarRow``, which knows its offset from UTC: a block at 23:30 UTC belongs to the next day of a market at +1:00.
+A day counts days since 1970-01-01, a Thursday; a time is block time in UTC milliseconds. A ``CalendarRow`` applies its
+UTC offset: a block at 23:30 UTC belongs to the next day of a market at +1:00.
 
-A *business day* is one that is not of the weekend, or a working day in spite of it; that is no holiday; and that nobody
-has closed at short notice. On it a market is *open* from its opening minute up to the first second of its cut-off
-minute: that second is in time with all of its milliseconds, the next one is late. A half-day has an earlier cut-off.
+A *business day* is a weekday or a working weekend day that is neither a holiday nor closed at short notice. The market
+is *open* from its opening minute through the whole first second of its cut-off minute; the next second is late. A
+half-day has an earlier cut-off.
 
-Where the clocks of a place change, each change stands in the calendar with its time. A time on the wall that they skip
-is the moment of the change; of one that they show twice the first counts.
+The calendar lists each clock change with its time. A skipped local time maps to the moment of the change, and a
+repeated one to its first occurrence.
 
-``NO_CALENDAR`` serves instructions that name none: every day of UTC is a business day without a cut-off.
+``NO_CALENDAR`` serves instructions without a calendar: every UTC day is a business day without a cut-off.
 
-A change of a calendar counts for what is judged after it: what is locked keeps its times. Only a day that is *closed*
-moves what is due on it, locked or not (``settlement/closures.py``). Who may do what: ``calendars/rules.py``.
+A calendar change applies to later validation only: locked instructions keep their times. Only a *closed* day postpones
+instructions, locked or not (``features/settlement/closures.py``). The operations are in
+``features/calendars/rules.py``.
 
-The core reads the same calendars (``native/market/calendars.c``): what changes here changes there.
+The core reads the same calendars (``native/market/calendars.c``): keep both in sync.
 """
 
 from __future__ import annotations

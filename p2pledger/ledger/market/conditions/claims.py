@@ -1,14 +1,13 @@
-"""Claims: what is known about a party, and the conditions for holding an asset that are judged by it.
+"""Claims about a party, and the eligibility conditions for holding an asset.
 
-A *claim* is a statement of one issuer about one subject and topic (that it is a qualified investor, that it is under
-sanctions, its country), up to a moment. It counts while that moment has not passed at the time of the block, and while
-the network trusts the issuer in this topic. Two topics are understood by the ledger itself: ``country`` names a country
-as its value and goes before what the register of parties says; all others say yes by being there.
+A *claim* is one issuer's assertion about one subject and topic (qualified investor, sanctioned, country). It is valid
+until it expires by block time, and while the network trusts the issuer for the topic. A ``country`` claim has a country
+as its value and overrides the register of parties; any other claim is true by its presence.
 
-Conditions are judged when something new begins: a transfer, a lock of an instruction, an issue. What was promised
-then is kept, whatever claims become of later.
+Conditions are validated on a new transfer, instruction lock or issue. Later changes to claims do not affect a
+commitment already made.
 
-The core judges the same from the same rows (``native/market/conditions.c``): what changes here changes there.
+The core validates the same rows (``native/market/conditions.c``): keep both in sync.
 """
 
 from __future__ import annotations

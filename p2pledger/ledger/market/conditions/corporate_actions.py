@@ -1,23 +1,23 @@
-"""Corporate actions: what an instrument pays, and who held it when the record day ended.
+"""Corporate actions: an instrument's payments, and its holders of record.
 
-The register at the end of the record day decides. Its holders are written down in pieces, over as many blocks as that
-takes, while the asset goes on moving. So whoever moves units before his turn has come is written down first, with what
-he had: that is what the guard does. From the first block after the record day until all are written down the asset
-bears the flag RECORDED, and its movements leave the bulk path. After that nothing is different for it.
+The register at the end of the record date determines entitlements. Holders are recorded in batches over several blocks
+while the asset keeps moving, so the guard records a holder's balance before the holder's units move. From the first
+block after the record date until all holders are recorded, the asset has the flag RECORDED and its movements leave the
+bulk path.
 
-All units of a holding count, whatever they are doing: locked, settling, in escrow, held by an order. What they earn
-goes to the free money of the account that holds them, as the table of buckets says (``holdings/buckets.py``). The
-shares of customers in an omnibus account are written down in the same way, and what they earn becomes their share of
-that account's money.
+All units of a holding count, whether locked, settling, in escrow or held by an order. Their income goes to the
+account's free money (``holdings/buckets.py``). Customers' shares in an omnibus account are recorded likewise, and their
+income becomes their share of that account's money.
 
-Some of it belongs to the other side of a trade, which then has a *market claim* (``settlement/market_claims.py``):
+Income that belongs to the other side of a trade gives rise to a *market claim*
+(``features/settlement/market_claims.py``):
 
-                   of a trade that settles            it belongs to the buyer if
-    interest       after the record day has ended     it was due to settle by the record day
-    a dividend     at any time                        it was made before the ex day
+                   on a trade that settles            belongs to the buyer if
+    interest       after the record date has ended    the trade was due to settle by the record date
+    a dividend     at any time                        the trade was made before the ex-date
 
-An asset with an open corporate action bears the flag CLAIMS, and a row says which days its trades must have to be of
-no concern. The core goes on settling those, and leaves the others to the rules in Python.
+An asset with an open corporate action has the flag CLAIMS, and a row gives the dates of unaffected trades. The core
+settles these trades and leaves the others to the Python rules.
 """
 
 from __future__ import annotations

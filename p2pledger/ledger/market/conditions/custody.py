@@ -1,16 +1,16 @@
-"""Custody: through whose hands an account is held, who has a share in it, and who may look through.
+"""Custody chains, shares in omnibus accounts, and look-through rights.
 
-An account stands in a *tier*: an investor's is kept by a broker, bank or depository, a broker's by a depository or
-bank, a depository's by itself. ``upper`` leads from each to the account in whose name its custodian is served one tier
-up, so that the chain of custody ends after three accounts at most. Units are in the account where HOLDINGS says they
-are, and nowhere else: the tiers above tell who answers for it, they do not hold it once more.
+Each account has a *tier*: an investor's is kept by a broker, bank or depository, a broker's by a depository or bank, a
+depository's by itself. ``upper`` links an account to its custodian's account one tier up, so a chain has at most three
+accounts. Units are only in the account that HOLDINGS names: upper tiers are responsible for them but do not hold them
+again.
 
-An *omnibus* account holds for many. BENEFICIARIES keeps the share of each of them in its free units; what nobody has a
-share in belongs to the *house*, its owner.
+An *omnibus* account holds for many beneficiaries. BENEFICIARIES stores each one's share of its free units; unallocated
+units belong to the *house*, the account's owner.
 
-To *look through* is to see whose units are behind an account. Entitled are the owner, the custodians up the chain, the
-depository in its own register, regulators and auditors; a beneficiary sees its own share. Nobody else, the operator and
-the neighbours in the same tier included.
+*Look-through* reveals the holders behind an account. It is open to the owner, the custodians up the chain, the
+depository in its own register, regulators and auditors; a beneficiary sees its own share. All others are excluded, even
+the operator and peers in the same tier.
 """
 
 from __future__ import annotations

@@ -1,16 +1,16 @@
-"""Held units: which of a holding orders of authority hold, and what may still be done with them.
+"""The units of a holding that regulatory orders hold, and their permitted movements.
 
-That is not written down but follows from the rows of orders (``orders.py``), each time somebody asks. Orders are served
-one after another: the smaller base first, then those without a base; among equals those over one account before those
-over a party, for these can go to its other accounts; then by age. Each takes its quantity from the units that orders
-before it have left, bucket by bucket in the order that it names. Therefore
+Holds are not stored but computed on demand from the order rows (``orders.py``). Orders are served in sequence: smaller
+base first, orders without a base last; then orders over an account before orders over a party, which can reach its
+other accounts; then by age. Each takes its quantity from the units that earlier orders left, in the bucket order that
+it names. Therefore:
 
-* quantities add up: two freezes of 100 hold 200, because each secures a claim of its own; a freeze of everything
-  overlaps with all others, because there is nothing beside everything;
-* what is lifted leaves the others as if it had never been, and the one behind moves up to the units before it;
-* the result does not depend on the sequence in which orders with like buckets came, nor in which they are lifted.
+* quantities add up: two freezes of 100 hold 200, because each secures its own claim; a freeze of everything overlaps
+  all others;
+* lifting an order leaves the others as if it had never existed, and the next order moves up to its units;
+* the result does not depend on the sequence in which orders with the same buckets are made or lifted.
 
-Whether a held unit may still leave its spot is the table's answer (``powers.py``) for its bucket.
+The table in ``powers.py`` decides, by bucket, whether a held unit may leave its spot.
 """
 
 from __future__ import annotations

@@ -1,22 +1,22 @@
-"""Holders: how many an asset has, how much each of them has, and the rules about both.
+"""Holder counts, totals per holder, and the limits on both.
 
-An asset with holder rules carries the flag HOLDERS and is *counted*. HOLDER_SUMS keeps, for each holder, the sum of
-what all its accounts hold of the asset, whatever the bucket; and under no holder at all, how many have something.
+An asset with holder rules has the flag HOLDERS and is *counted*. HOLDER_SUMS stores each holder's total over all its
+accounts and buckets and, under the key without a holder, the number of holders.
 
-    who holds                          what is in
-    the party of the account           its own and segregated accounts, and the house's part of its omnibus ones
-    the beneficiary                    its share in an omnibus account (``custody.py``)
-    the account itself                 an account of nobody whom the ledger knows
+    holder                 units counted
+    the account's party    its own and segregated accounts, and the house's part of its omnibus accounts
+    the beneficiary        its share in an omnibus account (``custody.py``)
+    the account itself     an account without a known owner
 
-Every movement is counted when it is done, whatever its cause, so the sums are exact always: an order of authority may
-bring a holder over a limit, and is counted; so may the news that two accounts are one party's. Limits are judged when
-somebody comes to hold more by something new; movements between the accounts of one party change nothing.
+Every movement is counted, whatever its cause, so the sums are always exact. A regulatory order may take a holder over a
+limit, and so may registering two accounts to one party. Limits are validated when a new operation increases a holder's
+total; movements between one party's accounts change nothing.
 
-A locked instruction settles whatever others do meanwhile. What it will bring is therefore *promised* from its lock on:
-promised units and holders to be count toward the limits of everybody else. Its settlement keeps the promise, and asks
-nobody any more; where it ends in another way, the promise is withdrawn.
+A locked instruction must settle regardless of other activity. Its deliveries are therefore *promised* from the lock on:
+promised units and prospective holders count toward the limits for everyone else. Settlement fulfils the promise without
+further validation; any other outcome withdraws it.
 
-The core judges the same from the same rows (``native/market/holders.c``): what changes here changes there.
+The core validates the same rows (``native/market/holders.c``): keep both in sync.
 """
 
 from __future__ import annotations

@@ -1,12 +1,11 @@
-"""Instruments: what an asset is, and whether anything new may begin with it.
+"""Instruments: an asset's reference data, status and issuer accreditation.
 
-An asset that nobody has described is a plain one: active, without class, without an issue size. One that its depository
-has described is *active* only from the moment at which the depository says so, and its issuer must be accredited then;
-later the issuer must be accredited whenever units are issued. While it is suspended, nothing new begins with it: no
-transfer, lock or issue. What was promised before is kept (settlement), what is locked may come back, and orders of
-authority reach it.
+An undescribed asset is plain: active, without a class or an issue size. A described asset is *active* only once its
+depository activates it. Its issuer must be accredited at activation and at every issue. Suspension blocks new
+transfers, locks and issues. Irrevocable instructions still settle, locked units may be released, and regulatory orders
+still apply.
 
-The flag INACTIVE of the asset repeats the status, so that plain transactions ask for nothing.
+The asset's flag INACTIVE mirrors the status, so plain transactions need no extra lookup.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""Limits: how much an account may owe in open trades, and how much of an issuer's asset it accepts.
+"""Limits on an account's obligations in open trades, and on the amount of an issuer's asset that it accepts.
 
-A limit moves no units. It is a counter with a ceiling: an agreed trade raises it, and the end of that trade lowers it
-(``credit/usage.py``). A row stays when its limit has ended, because open trades still free what they used.
+A limit moves no units. It is a counter with a ceiling: an agreed trade raises it, and the trade's end lowers it
+(``settlement/credit/usage.py``). The row outlives the limit, because open trades still release their usage.
 
-The first byte of a key in CREDIT is the kind of the row: 0 to 3 are the kinds of limits, 4 and 5 belong to
-``credit/commitments.py``, 6 to ``credit/usage.py``. The core reads the same rows (``native/market/credit.c``).
+The first byte of a CREDIT key is the row kind: 0 to 3 are limits, 4 and 5 belong to ``credit/commitments.py``, 6 to
+``credit/usage.py``. The core reads the same rows (``native/market/credit.c``).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Names that are taken: whoever comes with one that looks like another's is refused, and told whose it is."""
+"""Registered names. A name confusable with another owner's is refused, and the refusal names the owner."""
 
 from __future__ import annotations
 

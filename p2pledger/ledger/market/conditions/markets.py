@@ -1,7 +1,7 @@
-"""Markets that net: their terms, their members, and the times at which their instructions are tried.
+"""Netting markets: their terms, members, and settlement attempt times.
 
-A market is a calendar. One without a ``MarketRow`` settles gross. The core reads cycle, mode and times from the same
-row (``native/market/calendars.c``): what changes here changes there.
+A market is a calendar. Without a ``MarketRow`` it settles gross. The core reads the cycle, mode and times from the same
+row (``native/market/calendars.c``): keep both in sync.
 """
 
 from __future__ import annotations

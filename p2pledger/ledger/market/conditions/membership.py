@@ -1,6 +1,7 @@
-"""Membership: who was admitted by vote, which nodes may read, and what an expelled member may still do.
+"""Members admitted by vote, reader nodes, and the restrictions on expelled members.
 
-Every account of an expelled member carries a flag. The core leaves whatever such an account signs to the rules here.
+Every account of an expelled member is flagged. The core leaves transactions signed by such an account to the Python
+rules.
 """
 
 from __future__ import annotations

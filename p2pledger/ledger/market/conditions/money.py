@@ -1,22 +1,22 @@
-"""Money: which assets are authorised as money, and what stands behind each.
+"""Assets authorised as money, and their backing.
 
-*Base money* is the central bank's promise, and only its issuer makes it. *Bank money* is a bank's promise; each bank's
-is an asset of its own. The bank mints it against deposits that somebody else attests, never above them and never on an
-attestation that is older than its greatest age, and burns it when it is withdrawn. A customer of one bank pays the
-customer of another one through the reserves that banks hold in base money (``payments/rules.py``): what the payer's
-bank burns leaves its reserves, what the payee's bank mints has come into its reserves. Such mints need no attestation.
+*Base money* is a liability of the central bank, and only its issuer creates it. *Bank money* is a liability of a bank,
+with one asset for each bank. The bank mints it against deposits attested by a third party, never above them or on an
+attestation past its maximum age, and burns it on withdrawal. Interbank payments settle in the banks' reserves of base
+money (``features/payments/rules.py``): the payer's bank burns and loses reserves, and the payee's bank gains reserves
+and mints. These mints need no attestation.
 
-What was paid across after the moment that an attestation speaks of is no deposit of the payer's bank any more, so it is
-taken off what the bank may mint. It is noted in sixteenths of the greatest age, and forgotten with an attestation of a
-later moment.
+Interbank payments made after an attestation's as-of time are no longer deposits of the payer's bank, so they reduce the
+amount it may mint. They are tracked in slots of one sixteenth of the maximum age, and cleared by an attestation as of a
+later time.
 
-Two states of a money forbid new uses of it, by a flag that takes it off the bulk path:
+Two states forbid new uses of a money, through a flag that takes it off the bulk path:
 
-    quarantined    its bank has failed: nobody pays, locks, mints or withdraws it, until that is lifted
-    unapproved     its currency may only be paid with in authorised money, and it is none: it can be redeemed, no more
+    quarantined    its bank has failed: no payment, lock, mint or withdrawal until the quarantine is lifted
+    unapproved     its currency requires authorised money, and it is not authorised: it can only be redeemed
 
-Both leave what is under way alone: irrevocable instructions settle, and what was locked comes back to its owner.
-Only a quarantine that says so holds irrevocable instructions, with all of their legs.
+In both states irrevocable instructions settle and locked units return to their owner. The exception is a quarantine
+that explicitly holds irrevocable instructions, with all their legs.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""Omnibus accounts: one holding for many customers, and the ledger keeps the share of each.
+"""Omnibus accounts: one holding for many customers, with each customer's share on the ledger.
 
-Shares are shares in the *free* units: the sum of all shares never exceeds what is free. Units that are locked, escrowed
-or promised are therefore always the house's, and whatever comes of a promise cannot touch a customer. To lock or send
-what belongs to a customer, it is allocated to the house first, in the same transaction if need be.
+Shares cover *free* units only: their sum never exceeds the free balance. Locked, escrowed or promised units therefore
+belong to the house, and their fate cannot affect a customer. To lock or send a customer's units, allocate them to the
+house first, in the same transaction if necessary.
 
-An order of authority is the one thing that takes units without asking. If what it leaves free does not cover the
-shares, all beneficiaries lose in proportion, the odd units by largest remainder: none of them has a better right to the
-pool than another (so also the Uniform Commercial Code, section 8-503 (b)).
+Only a regulatory order takes units without consent. If the remaining free units do not cover the shares, all
+beneficiaries lose pro rata, with odd units assigned by largest remainder: none has a better right to the pool than
+another (compare Uniform Commercial Code, section 8-503 (b)).
 """
 
 from __future__ import annotations

@@ -1,15 +1,15 @@
-"""The guard of orders: asked before units leave where an order reaches, and told when units have moved there.
+"""The guard that enforces regulatory orders before and after a movement.
 
-Asked, it lets nothing leave that an order holds, also not what an irrevocable instruction promised; what goes back to
-its owner's free units may always go. Told, it
+Before a movement, it stops held units from leaving, even for an irrevocable instruction; a return to the owner's free
+units is always allowed. After a movement, it
 
-* takes what has come back from an encumbrance to which an order is attached;
-* takes what has come in, for orders that catch later credits; not what another order brought;
-* holds the proceeds: where a settlement moves units to an account of which an order is attached to what it gives in the
-  same settlement, the same share of them, rounded up;
-* lowers the base of orders that do not catch later credits to what is left.
+* seizes units returned from an encumbrance to which an order is attached;
+* seizes incoming units for orders that catch later credits, unless another order brought them;
+* holds proceeds: if an order is attached to an account's delivery in a settlement, it holds the same share, rounded up,
+  of the account's receipts in that settlement;
+* lowers the base of orders that do not catch later credits to the remaining balance.
 
-An order waits for nothing twice: what leaves a spot by a prior right is lost to it.
+Units that leave a spot under a prior right are lost to the order: it does not wait for them again.
 """
 
 from __future__ import annotations

@@ -1,19 +1,19 @@
-"""Orders of authority: what of them stands, and over whom.
+"""The rows of regulatory orders: their scope and remaining effect.
 
-An order has a *scope*: a party with all of its accounts, one account, or everybody; and of these one asset, or every
-asset. ORDERS keeps the order as it was made. What of it still has an effect stands in ORDERS_OVER, under the subject
-(party, account, or zeros for everybody) and the asset (zeros for every asset), in up to three parts:
+An order's *scope* is a party with all its accounts, one account, or everybody; in one asset or in all. ORDERS stores
+the order as issued. ORDERS_OVER stores its remaining effect, keyed by subject (party, account, or zeros for everybody)
+and asset (zeros for all), in up to three parts:
 
-    holds      units that stay where they are: of the freezes, and of proceeds that a clawback attached to
-    takes      units yet to come that go to the order's target as soon as they are free
-    attached   units in a certain spot that an order waits for: what comes back out of it is taken
+    holds      units that must stay in place: frozen units, and proceeds to which a clawback attached
+    takes      future units that go to the order's target as soon as they are free
+    attached   units in a given spot that the order seizes when they return from it
 
-An order that catches later credits has one row over its subject, whatever that holds, and so an account that a party
-gets later inherits it. One that does not is spread, when it is made, over the holdings that are there; it knows the
-*base*, how much was in the holding, and never holds more than is left of that. An order whose rows are all gone is
-executed; a release, or the end of its time, takes them away.
+An order that catches later credits has one row over its subject, regardless of holdings, so a party's later accounts
+inherit it. Any other order is spread over the holdings that exist when it is issued. It records each holding's balance
+as the *base*, and never holds more than remains of it. An order with no rows left is executed; a release or expiry
+removes the rows.
 
-Which units are held is not written down but follows from the rows, each time somebody asks: ``held.py``.
+The held units are not stored but computed on demand from these rows (``held.py``).
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Parties: who takes part, and whose an account is.
+"""Parties and account ownership.
 
-A *party* is an account that stands in PARTIES: members of the genesis from the beginning, others since a sponsor
-registered them (``parties/registration.py``). An account belongs to the party that OWNERS names, else to itself if it
-is a party, else to nobody. Whoever wants to know asks here.
+A *party* is an account listed in PARTIES: a genesis member, or an account registered by a sponsor
+(``features/parties/registration.py``). An account belongs to the party that OWNERS names, else to itself if it is a
+party, else to nobody. All ownership lookups go through this module.
 """
 
 from __future__ import annotations

@@ -1,21 +1,20 @@
-"""Permissions: who may do what in this network. Every rule of the market asks ``require`` once for its actor.
+"""Permissions of a network. Every market rule calls ``require`` once for its actor.
 
-    1  the article of the rulebook under which the operation stands (``rulebook.py``) must grant it
-    2  a permission that denies it to this actor refuses
-    3  where permissions allow it in this scope, one of them must allow it to this actor
+    1  the operation's article in the rulebook (``rulebook.py``) must grant it
+    2  any permission that denies it to this actor refuses it
+    3  if allowing permissions exist in this scope, one of them must allow it to this actor
 
-A permission's *scope* is its operations, its class of instruments (what a CFI code begins with) and its register; an
-operation on an asset is in scope if all three agree, and one that concerns no asset or register only if the permission
-names none. Within its scope it concerns actors of a role, one party, amounts, and a span of time. An allowing
-permission that has run out still closes its scope to everybody whom no other one allows: permissions never open
-anything by ending.
+A permission's *scope* is its operations, instrument class (a CFI code prefix) and register. An operation on an asset is
+in scope if all three match; one without an asset or register, only if the permission names none. Within its scope a
+permission selects by role, party, amount and period. An expired allowing permission still closes its scope to actors
+that no other permission allows: expiry never grants access.
 
-What is decided bears a name, the article's or the permission's. Refusals carry it, and ``explain`` shows all that was
-weighed. Plain operations (transfer, lock, issue, redeem) ask nobody, as the core executes them in bulk; assets in the
-scope of a permission that names one of them therefore carry the flag PERMISSIONED, and a guard asks for them. Releasing
-a lock is always permitted, if orders let it: it gives back what is the owner's.
+Each decision names its article or permission. Refusals carry the name, and ``explain`` lists everything evaluated. The
+core executes plain operations (transfer, lock, issue, redeem) in bulk without checking permissions. Assets in the scope
+of a permission on these operations therefore have the flag PERMISSIONED, and a guard checks them. Releasing a lock is
+always permitted, subject to regulatory orders: it returns the owner's own units.
 
-The core judges the same from the same rows (``native/market/conditions.c``): what changes here changes there.
+The core validates the same rows (``native/market/conditions.c``): keep both in sync.
 """
 
 from __future__ import annotations

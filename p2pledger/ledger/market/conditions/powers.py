@@ -1,32 +1,29 @@
-"""What an order of authority does to a unit: the product of all buckets and all powers, as one table.
+"""The effect of a regulatory order on a unit, as one table of buckets by powers.
 
-A unit is in exactly one bucket (``buckets.py``); an order has exactly one power (``primitives/market/orders.py``).
-What becomes of the unit is one of five outcomes, and ``TABLE`` says which. An order that holds units looks each of them
-up in ``held.py``, one that takes them in ``orders/seizure.py``. A bucket or a power without its cells is an error
-when this file is imported.
+A unit is in exactly one bucket (``holdings/buckets.py``); an order has exactly one power
+(``primitives/market/orders.py``). ``TABLE`` maps each pair to one of five outcomes. ``held.py`` consults it to hold
+units, and ``features/orders/seizure.py`` to seize them. A missing cell is an error at import.
 
-The thoughts behind the cells:
+Rationale:
 
-* *Free* units have no other right upon them: every power is effective at once.
-* A *lock* is a right that the owner gave to a controller before the order came. The only way out of it leads back to
-  the owner, so a freeze loses nothing by waiting for it, and a clawback takes what comes back. A forced transfer gives
-  away the title; the controller's right stays on it, under the new owner.
-* *Settling* units are promised by an instruction that is irrevocable. A freeze stops it: nothing else can. A clawback
-  lets it settle, because the other side gave in good faith, and reaches instead what the holder receives for the units.
-  A forced transfer would leave the other side with an instruction that nobody can fulfil, and is refused: the authority
-  freezes, or names other buckets.
-* An *escrow* gives its beneficiary a right under a condition. A freeze stops everything, the fulfilment too, and time
-  does not run against the beneficiary meanwhile. A clawback waits: if the condition is met, the beneficiary's right was
-  first; if it is not, the units come back and are taken. A forced transfer gives the title away with the condition on
-  it. A *standing offer* lies in the same bucket but is only its maker's own wish, and a right of nobody: a power that
-  takes withdraws it, so that the encumbrance ends at once.
-* A *pending* payment has not been made: a freeze stops it, and a power that takes cancels it and takes the money.
-* What an issuer has *paid in* is there for the holders of his bond, whose claims are older than the order. Only what is
-  left over comes back to him, and meets the order then. The same goes for what is *pledged* under a contract: the
-  other side has relied on it.
-* *Committed* units wait for trades that are not irrevocable yet. If orders had to wait for them, a holder could sell
-  his way out through the venue. A freeze stops the trades, and a power that takes ends the position.
-* A *release* lifts one order wherever its units are. What others have upon them stays.
+* *Free* units carry no other right: every power takes effect at once.
+* A *lock* is a right that the owner gave a controller before the order. Locked units can only return to the owner, so
+  a freeze loses nothing by waiting, and a clawback seizes the returned units. A forced transfer passes title, subject
+  to the controller's right.
+* *Settling* units are promised by an irrevocable instruction, which only a freeze can stop. A clawback lets it settle,
+  because the counterparty delivered in good faith, and attaches to the proceeds. A forced transfer would leave the
+  counterparty with an instruction that cannot settle, and is refused: the authority must freeze, or name other buckets.
+* An *escrow* gives its beneficiary a conditional right. A freeze stops everything, including fulfilment, and suspends
+  the deadline. A clawback waits: if the condition is met, the beneficiary's right has priority; otherwise the units
+  return and are seized. A forced transfer passes title, subject to the condition. A *standing offer* uses the same
+  bucket but gives no one a right: a seizing power withdraws it, which ends the encumbrance at once.
+* A *pending* payment has not been made: a freeze stops it, and a seizing power cancels it and takes the money.
+* Money that an issuer has *paid in* belongs to the bondholders, whose claims predate the order. Only the remainder
+  returns to the issuer and becomes subject to the order. The same holds for units *pledged* under a contract: the
+  counterparty has relied on them.
+* *Committed* units await trades that are not yet irrevocable. If orders had to wait for them, a holder could evade an
+  order by selling through the venue. A freeze stops the trades, and a seizing power ends the position.
+* A *release* lifts one order wherever its units are. Other rights on them remain.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Prices and rates that the ledger was told: each by a publisher, for a day. Nobody can say two for the same day."""
+"""Published prices and rates. A publisher can give only one value for a name and day."""
 
 from __future__ import annotations
 

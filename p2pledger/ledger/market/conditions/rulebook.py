@@ -1,11 +1,12 @@
-"""The rulebook: who may do what, as far as it is the same in every network.
+"""The rulebook: the authorisation rules common to all networks.
 
-Each operation stands under exactly one *article*. An article has a name, which refusals carry, and grants: a role that
-may, or the keeper of the register that the operation is about. Where an article grants nothing in particular, everybody
-may who can sign for the accounts that the operation's own rule names; what else that rule asks for (being a party to a
-trade, the holder of a lock) stands there.
+Each operation falls under exactly one *article*. An article has a name, which refusals carry, and grants the operation
+to roles or to the keeper of the register concerned. An article without grants admits anyone who can sign for the
+accounts that the operation's rule names. Further requirements (being a party to the trade, holding the lock) are in
+that rule.
 
-Networks narrow this by permissions (``permissions.py``). A vote may change the roles of an article that is not fixed.
+Networks narrow the rulebook with permissions (``permissions.py``). A vote may change the roles of an article that is
+not fixed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What collateral is worth: units at a published price, in the smallest unit of some money.
+"""Collateral valuation: units at a published price, in the smallest unit of a money.
 
-The price of an asset is published under the asset's name, such as ``CND100000017@CSDC``: so much money for one unit,
-both as people count them. Everything is rounded against who gives the collateral.
+A price is published under the asset's name, such as ``CND100000017@CSDC``, as money per unit, both in display units.
+All rounding is against the collateral provider.
 """
 
 from __future__ import annotations

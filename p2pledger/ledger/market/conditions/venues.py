@@ -1,4 +1,4 @@
-"""Venues: where an asset is traded. A venue brings in trades of an asset only while it is switched on for it."""
+"""Trading venues of an asset. A venue may submit trades in an asset only while it is enabled for it."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""What units are and where they lie: buckets, movements as values, flags that call for guards, work that falls due."""
+"""Buckets, movements as values, the flags that trigger guards, and the queue of scheduled tasks."""

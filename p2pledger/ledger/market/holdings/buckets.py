@@ -1,16 +1,16 @@
-"""Buckets: what a unit of a holding is doing. Each unit is in exactly one of them, always.
+"""Buckets: the state of each unit of a holding. Every unit is always in exactly one bucket.
 
-HOLDINGS keeps two sums, *free* and *locked*, and the bulk path of the core sees no more than these. ``locked`` is all
-that is encumbered; the rows that it is the sum of say what for:
+HOLDINGS stores two sums, *free* and *locked*; the core's bulk path sees only these. ``locked`` is the total of all
+encumbered units, itemised in these rows:
 
-    LOCKED                     in LOCKS, under the account of the controller
-    all other encumbrances     in ENCUMBRANCES, under the reference of the object that holds the units
+    LOCKED                     in LOCKS, under the controller's account
+    all other encumbrances     in ENCUMBRANCES, under the reference of the encumbering object
 
-A *spot* is a bucket and a reference: where exactly units lie. ``take_from`` and ``put_into`` change the rows and ask
-nobody. ``market/move.py`` alone calls them: there is judged what may move, and every rule goes through it.
+A *spot* is a bucket and a reference: the exact location of units. ``take_from`` and ``put_into`` change the rows
+without consulting guards. Only ``market/move.py`` calls them: it validates movements, and every rule goes through it.
 
-Whatever bucket its units are in, a holding belongs to its account until they leave it: title stays with the account in
-all buckets. ``FACTS`` says the rest, and the documentation prints it.
+Title stays with the account in all buckets, until the units leave it. ``FACTS`` gives each bucket's other properties,
+and the documentation prints it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Due work: what the ledger has to do by itself when a time has come.
+"""The queue of scheduled tasks, which the ledger runs automatically when they are due.
 
-An item is a row of DUE: its time in ms (of the block, not of a clock), its kind, and the reference of the object that
-it is about. Items are done in the order of their keys, so by time, then kind, then reference. They are put here by the
-rules that make, change and end objects, and done by ``market/agenda.py``.
+A task is a row of DUE: its block time in milliseconds, its kind, and the reference of its object. Tasks run in key
+order: by time, then kind, then reference. The rules that create, change and end objects schedule them, and
+``market/agenda.py`` runs them.
 """
 
 from __future__ import annotations

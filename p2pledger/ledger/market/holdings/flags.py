@@ -1,4 +1,4 @@
-"""Flags of accounts and assets: where one is set, guards are asked when units move."""
+"""Account and asset flags, which trigger guards when units move."""
 
 from __future__ import annotations
 

@@ -1,23 +1,23 @@
-"""Movements: what moves, and how guards judge it.
+"""Movements, and the interface of guards.
 
-A *movement* says what moves, from which spot of whose holding to which spot of whose, and why. Rules make movements;
-``market/move.py`` asks the guards and makes them.
+A *movement* gives the asset and amount, the source and target (account and spot), and the cause. Rules create
+movements; ``market/move.py`` consults the guards and applies them.
 
-The *cause* decides who is asked:
+The *cause* selects the guards:
 
-    cause         what it is                                          asked                    sums
-    OWNER         a new use that somebody decided upon                every guard              -
-    SETTLEMENT    what an irrevocable instruction promised            guards of orders alone   -
-    RETURN        back to the owner's free units                      guards of orders alone   -
-    ORDER         by an order of authority                            nobody                   -
-    CREATION      units come into being (no source)                   every guard, supply      issued grows
-    DESTRUCTION   units cease to be (no target)                       every guard, supply      redeemed grows
-    REDEMPTION    a bond is paid back (no target)                     guards of orders alone   redeemed grows
-    ARRIVAL       units come from another register (no source)        every guard              FLOWS in grows
-    DEPARTURE     units go to another register (no target)            every guard              FLOWS out grows
+    cause         meaning                                             validated by          sums
+    OWNER         a new, voluntary use                                every guard           -
+    SETTLEMENT    a delivery under an irrevocable instruction         order guards only     -
+    RETURN        back to the owner's free units                      order guards only     -
+    ORDER         by a regulatory order                               none                  -
+    CREATION      units are created (no source)                       every guard, supply   issued grows
+    DESTRUCTION   units are destroyed (no target)                     every guard, supply   redeemed grows
+    REDEMPTION    a bond is repaid (no target)                        order guards only     redeemed grows
+    ARRIVAL       units come from another register (no source)        every guard           FLOWS in grows
+    DEPARTURE     units go to another register (no target)            every guard           FLOWS out grows
 
-Every guard whose flags match is told of every movement, whatever its cause. ``leaving`` is asked for the source, and
-``entering`` for the target where that is another account than the source.
+Every guard whose flags match is notified of every movement, whatever its cause. ``leaving`` is called for the source,
+and ``entering`` for the target if it is a different account.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Directory: who there is on the ledger, whose keys an operation needs, and who reads. Programs ask this."""
+"""Views for programs: the directory of parties, an operation's required signers, and read access."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What settled in a block beside the operations that stand in it: what objects of the ledger moved from hand to hand.
+"""The view of a block's settlements, which its operations do not list.
 
-An instruction settles by itself, by an operation of one party, or as due work, and no transaction lists what it moves.
-The rows that instructions, escrows, payments and crossings leave say it of any block, however old.
+An instruction settles through one party's operation or a scheduled task, and no transaction lists its movements. The
+rows of instructions, escrows, payments and crossings give them for any block, however old.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Shortages: who lacks how much of what. A refusal or a status code only says that something is missing."""
+"""The view of shortages by account, asset and amount. A refusal or status code gives no such detail."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The view ``tasks``: what waits for a party, from all features."""
+"""The view ``tasks``: a party's pending actions in all features."""
 
 from __future__ import annotations
 

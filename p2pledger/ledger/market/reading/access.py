@@ -1,4 +1,4 @@
-"""Access: what a view reads from, as whom somebody reads, and how a view says that there is no answer."""
+"""The context of a view: its state, the reader's identity, and the error for a missing response."""
 
 from __future__ import annotations
 

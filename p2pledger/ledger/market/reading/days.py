@@ -1,10 +1,10 @@
-"""When a day ends: for statements, and for whoever names a day and means what was so at its close.
+"""The close of a day, for statements and as-of-date queries.
 
-A register goes by the calendar of its keeper. Its day ends with the last millisecond of the local day, as the record
-days of corporate actions do: who holds a bond at the close of a record day is who gets the interest.
+A register follows its keeper's calendar. Its day ends with the last millisecond of the local day, as record dates do:
+the holder of a bond at the close of the record date receives the interest.
 
-Money mostly lies in registers whose keepers have no calendar. These go by the calendar that the keeper of another
-register has made, so that both sides of a trade fall on one day.
+Money is mostly in registers whose keepers have no calendar. These follow the calendar of another register's keeper, so
+that both legs of a trade fall on the same day.
 """
 
 from __future__ import annotations

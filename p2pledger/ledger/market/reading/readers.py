@@ -1,36 +1,34 @@
-"""Who may read what: the one place that decides, for queries, views, rows, blocks, batches and events alike.
+"""Read access control for all queries, views, rows, blocks, batches and events.
 
-**Open or closed.** A network is open, and everybody whom it lets in reads everything, until those who keep its
-registers decide otherwise. A keeper decides by a claim about itself: topic ``readers``, value ``entitled``, without an
-end. While more than half of the keepers have made it, the network is *closed*, and each reads what concerns him. The
-decision is rows of the ledger. So every node follows the same one from the same block on, those that were down and
-those that join included, and no block is executed differently. The keepers stand in the genesis and never change:
-nobody opens a network by taking or leaving a seat.
+**Open or closed.** A network starts open: every admitted client reads everything. A register's keeper votes to close it
+by a claim about itself: topic ``readers``, value ``entitled``, no expiry. While more than half of the keepers have this
+claim, the network is *closed*, and each client reads only its own data. The decision is ledger state, so every node
+applies it from the same block, including restarted and new nodes, and block execution is unaffected. The keepers are
+fixed in the genesis: taking or leaving a seat cannot open a network.
 
 **In a closed network**
 
-    who                                         reads
-    who signs for an account                    all about it
+    reader                                      may read
+    a signer of an account                      everything about the account
     its owner, and its custodians up the tiers  the same
-    the keeper of a register                    who holds and moves the assets in it
-    the issuer of an asset                      the same, of this asset
-    who takes part in a trade                   that trade; a venue thus those that it instructed
+    the keeper of a register                    holdings and movements of its assets
+    the issuer of an asset                      the same, for this asset
+    a participant in a trade                    that trade; a venue, the trades it instructed
     regulators, auditors                        everything
     a validator or reader, by its node key      everything: its node holds it anyway
-    the operator of a node, by the key of that  everything that this node tells
+    a node's operator, by that node's key       everything that this node serves
     everybody                                   assets, parties with their names and roles, calendars, rules, supply,
-                                                validators, headers and certificates; what became of a transaction whose
-                                                identifier he knows; every proof that somebody hands him
+                                                validators, headers and certificates; the outcome of a transaction,
+                                                given its identifier; any proof handed to them
 
-Who stands behind an omnibus account is told in no network but to those entitled (``conditions/custody.py``). All of
-this is about clients: a node gets every block, and who may connect as one says ``network/admission.py``.
+In every network, an omnibus account's beneficiaries are visible only to entitled readers (``conditions/custody.py``).
+All this concerns clients: a node receives every block, and ``network/admission.py`` decides which nodes may connect.
 
-**As whom one reads** the key of the session says: it may read what belongs to an account if it stands in the policy of
-somebody who may. No table leads from keys to parties, so who reads as a supervisor also says his name, as that of the
-session.
+**The session key identifies the reader**: it may read an account's data if it is in the policy of an entitled account.
+No table maps keys to parties, so a supervisor also gives its name as the session name.
 
-A ``Reader`` is made for a key and a version of the state, and answers for as many accounts as a page has. Whoever adds
-a query or a table says in ``QUERIES`` or ``TABLES`` who may read it; a test fails without it.
+A ``Reader`` serves one key and one state version, for all accounts of a page. Every new query or table must declare its
+readers in ``QUERIES`` or ``TABLES``; a test enforces this.
 """
 
 from __future__ import annotations
