@@ -308,6 +308,7 @@ _BY_PACKAGE: Final = {
         "governance_statements": "primitives.responses.governance",
         "history": "primitives.responses.history",
         "key_statements": "primitives.responses.keys",
+        "making": "primitives.frozen_records",
         "messages": "primitives.chain.messages",
         "netting_statements": "primitives.responses.netting",
         "parameters": "primitives.chain.parameters",

@@ -18,8 +18,8 @@ from p2pledger.api.signing import keys_for
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.drafts import (
     MOST_DRAFT_BYTES,
     MOST_DRAFT_OPERATIONS,

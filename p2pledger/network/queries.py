@@ -29,8 +29,8 @@ from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.keys import verify
-from p2pledger.primitives.making import replace
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses import queries as answers
 from p2pledger.primitives.responses.history import IndexAnswer

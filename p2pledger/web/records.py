@@ -19,7 +19,7 @@ from decimal import Decimal
 from enum import Enum
 from typing import Annotated, Any, Final, Protocol, TypeAlias, Union, get_args, get_origin, get_type_hints
 
-from p2pledger.primitives.making import once
+from p2pledger.primitives.frozen_records import once
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
 

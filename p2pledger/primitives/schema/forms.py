@@ -59,7 +59,7 @@ from typing import (
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass, defer
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.making import function_that_makes, once
+from p2pledger.primitives.frozen_records import function_that_makes, once
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import (
     ANY_SIZE,

@@ -18,7 +18,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import Asset, AssetFlag, Flow, Table, TableRow
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason

@@ -32,7 +32,7 @@ from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import NOBODY, AssetFlag, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.money import (
     MoneyKind,
     PayAcross,

@@ -34,7 +34,7 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import AccountFlag, AssetFlag
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import Reason
 

@@ -34,7 +34,7 @@ from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag, Table, TableRow, fields_of
 from p2pledger.primitives.codec import U64_MAX, Value, encode
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.reasons import Reason

@@ -20,7 +20,7 @@ from typing import ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.chain.transactions import OPERATIONS
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.schema.forms import operation_name
 

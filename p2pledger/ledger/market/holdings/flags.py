@@ -5,7 +5,7 @@ from __future__ import annotations
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.rule import require_account, require_asset
 from p2pledger.ledger.tables import AccountFlag, AssetFlag
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["set_account_flag", "set_asset_flag"]
 

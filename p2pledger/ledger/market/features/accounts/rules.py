@@ -25,7 +25,7 @@ from p2pledger.ledger.rule import (
 )
 from p2pledger.ledger.tables import Account, Asset, FinalityRow, register_of
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind, account_opened, isin_is_valid
 from p2pledger.primitives.reasons import Reason
 

@@ -16,7 +16,7 @@ from p2pledger.ledger.market.conditions.calendars import (
     weekday_of,
 )
 from p2pledger.ledger.rule import BlockContext, Refused, Rule
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, CloseDay, ReopenDay, SetCalendar
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation

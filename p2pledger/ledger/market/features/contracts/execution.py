@@ -54,7 +54,7 @@ from p2pledger.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
 from p2pledger.primitives.names import asset_id

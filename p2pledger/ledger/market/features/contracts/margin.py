@@ -51,7 +51,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import AgreeMargin
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason

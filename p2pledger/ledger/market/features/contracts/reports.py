@@ -32,7 +32,7 @@ from p2pledger.ledger.market.features.contracts.views import margin_needs, neede
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.views import TaskLine

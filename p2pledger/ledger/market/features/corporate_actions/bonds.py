@@ -49,7 +49,7 @@ from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, 
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding, ServiceBond
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason

@@ -24,7 +24,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.ledger.tables import AccountFlag, AssetFlag
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["next_round_ms", "redeem_next"]
 

@@ -56,7 +56,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.ledger.tables import AssetFlag, register_of
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import (
     ActionKind,
     AnnounceAction,

@@ -24,7 +24,7 @@ from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.drafts import (
     DRAFT_OPERATIONS,
     MOST_DRAFT_BYTES,

@@ -34,7 +34,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.ledger.tables import Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.reasons import Reason

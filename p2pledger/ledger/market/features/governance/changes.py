@@ -33,7 +33,7 @@ from p2pledger.ledger.tables import NOBODY
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import CONSTITUTION, Change, Question
 from p2pledger.primitives.market.lookalikes import name_is_clean

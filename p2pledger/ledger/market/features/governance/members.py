@@ -13,7 +13,7 @@ from p2pledger.ledger.market.features.governance.rows import OperatorRow
 from p2pledger.ledger.market.holdings.flags import set_account_flag
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Account, AccountFlag, Party
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, SetRoles
 from p2pledger.primitives.market.lookalikes import name_is_clean
 from p2pledger.primitives.market.parties import Role, RoleNumber

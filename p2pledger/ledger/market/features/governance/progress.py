@@ -27,7 +27,7 @@ from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import NOBODY, Table
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import Change, Question, SeatValidator
 from p2pledger.primitives.names import account_named
 from p2pledger.primitives.reasons import Reason

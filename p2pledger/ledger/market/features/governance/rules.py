@@ -22,7 +22,7 @@ from p2pledger.ledger.market.features.governance.rows import (
 )
 from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.rule import BlockContext, Refused, Rule
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AdmitReader, Method
 from p2pledger.primitives.market.governance import MOST_CHANGES, CastVote, Decree, Option, Propose, WithdrawProposal
 from p2pledger.primitives.reasons import Reason

@@ -35,7 +35,7 @@ from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, r
 from p2pledger.ledger.tables import Flow, Holding, Table, TableRow, asset_of, register_of
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.links import AgreeLink, Cross, EndLink
 from p2pledger.primitives.names import isin_is_valid
 from p2pledger.primitives.reasons import Reason

@@ -27,7 +27,7 @@ from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.rates import NO_RATE
 
 __all__ = ["Debt", "Prices", "add_debt", "cover_of", "end_membership", "order_on_cover", "share_cover"]

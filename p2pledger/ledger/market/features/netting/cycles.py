@@ -28,8 +28,8 @@ from p2pledger.ledger.rule import BlockContext, Refused, require_account, requir
 from p2pledger.ledger.tables import AssetFlag, ParameterRow, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
-from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.netting import NettingMode
 
 __all__ = [

@@ -29,7 +29,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.rule import require_asset
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest, terms_digest
 from p2pledger.primitives.market.netting import SetNetting
 from p2pledger.primitives.names import AssetKind, object_id

@@ -20,7 +20,7 @@ from p2pledger.ledger.market.features.netting.admission import enter, withdraw_p
 from p2pledger.ledger.market.features.netting.cycles import Cycle, Entry, Phase, effect_of, rank_of
 from p2pledger.ledger.market.features.netting.novation import Trade, is_guaranteed, novate
 from p2pledger.ledger.market.features.settlement.rows import require_instruction
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["remove", "restore"]
 

@@ -33,7 +33,7 @@ from p2pledger.ledger.market.holdings.due import Due
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
 from p2pledger.primitives.codec import U64_MAX, Fields
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.netting import (

@@ -33,7 +33,7 @@ from p2pledger.ledger.rule import (
 )
 from p2pledger.ledger.tables import Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.reasons import Reason

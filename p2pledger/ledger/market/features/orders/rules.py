@@ -33,7 +33,7 @@ from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.ledger.tables import NOBODY, Table
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Appeal, Order, Power
 from p2pledger.primitives.market.parties import Role

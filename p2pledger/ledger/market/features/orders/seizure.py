@@ -47,7 +47,7 @@ from p2pledger.ledger.market.lookup import encumbrancer_of
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Asset
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.reasons import Reason
 

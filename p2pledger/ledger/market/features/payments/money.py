@@ -20,7 +20,7 @@ from p2pledger.ledger.market.conditions.parties import has_role, holder_of
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.money import (
     Attest,
     AuthoriseMoney,

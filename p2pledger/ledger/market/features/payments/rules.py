@@ -39,7 +39,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.ledger.tables import AssetFlag, Table, TableRow
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.money import CancelPayment, MoneyKind, PayAcross, ReleasePayment
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.names import asset_text

@@ -19,7 +19,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.ledger.tables import NOBODY
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.governance import PortAccount, PortHolding
 from p2pledger.primitives.market.parties import Allocate, RegisterAccount
 from p2pledger.primitives.reasons import Reason

@@ -31,7 +31,7 @@ from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import SUSPENDED, Policy

@@ -47,7 +47,7 @@ from p2pledger.ledger.rule import (
     require_asset,
 )
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
     CloseOutRepos,

@@ -38,7 +38,7 @@ from p2pledger.ledger.rule import (
     Rule,
     require_room,
 )
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     Adjusted,
     ChangeRepoRate,

@@ -36,7 +36,7 @@ from p2pledger.ledger.rule import (
     BlockContext,
 )
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.repos import (
     IncomeTo,

@@ -34,7 +34,7 @@ from p2pledger.ledger.market.features.repo.rows import (
 from p2pledger.ledger.rule import (
     BlockContext,
 )
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     RepoKind,
 )

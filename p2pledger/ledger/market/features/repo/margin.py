@@ -31,7 +31,7 @@ from p2pledger.ledger.rule import (
     BlockContext,
     Refused,
 )
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["value_agreement"]
 

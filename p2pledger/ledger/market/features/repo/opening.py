@@ -43,7 +43,7 @@ from p2pledger.ledger.rule import (
     require_asset,
     require_room,
 )
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
     IncomeTo,

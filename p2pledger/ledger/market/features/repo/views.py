@@ -24,7 +24,7 @@ from p2pledger.ledger.market.features.repo.rows import (
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
 )

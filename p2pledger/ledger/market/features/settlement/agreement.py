@@ -56,7 +56,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset, shortened
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason

@@ -25,7 +25,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, shortened
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["foreseen", "has_more_time", "is_postponed", "moved_on"]
 

@@ -48,7 +48,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
     AddLegs,
     Affirm,

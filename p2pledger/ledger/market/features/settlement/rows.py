@@ -32,7 +32,7 @@ from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import (
     Origin,

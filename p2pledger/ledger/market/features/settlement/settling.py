@@ -75,7 +75,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset, shortened
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.activation import FIRST_RULES
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Affirm, Instruct, LockInstruction, Origin, Settle
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind

@@ -27,8 +27,8 @@ from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
-from p2pledger.primitives.making import replace
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.orders import Order
 

@@ -16,7 +16,7 @@ from p2pledger.ledger.market.features.settlement.rows import AffirmationRow, aff
 from p2pledger.ledger.market.holdings.flags import set_account_flag
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.ledger.tables import AccountFlag
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, ReleaseUnits, ReserveUnits, SetLimit
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind, asset_text

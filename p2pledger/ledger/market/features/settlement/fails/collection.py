@@ -20,7 +20,7 @@ from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["after_cut_off_ms", "collect_penalties", "debts_of", "note_debt"]

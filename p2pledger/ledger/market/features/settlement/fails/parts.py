@@ -30,7 +30,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 from p2pledger.ledger.rule import Refused, require_asset
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Leg, legs_digest, terms_digest
 from p2pledger.primitives.names import AssetKind

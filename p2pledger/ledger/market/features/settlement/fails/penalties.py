@@ -37,7 +37,7 @@ from p2pledger.ledger.rule import BlockContext, require_asset
 from p2pledger.ledger.tables import AssetFlag, instrument_of
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 

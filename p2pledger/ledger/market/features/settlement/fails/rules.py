@@ -43,7 +43,7 @@ from p2pledger.ledger.market.features.settlement.settling import settle_part
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.ledger.tables import instrument_of
-from p2pledger.primitives.making import replace
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import AllocateBlock, AllowPartial, AuthorisePenalties, SetFailRules, SettlePart
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason

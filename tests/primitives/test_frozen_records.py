@@ -9,7 +9,7 @@ import pytest
 
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, Moment
 from p2pledger.ledger.tables import Holding
-from p2pledger.primitives.making import function_that_makes, replace
+from p2pledger.primitives.frozen_records import function_that_makes, replace
 from p2pledger.primitives.market.instructions import Origin, SetHold
 
 ROW = InstructionRow(b"b" * 32, Origin.PARTY, b"", "T-1", 1, 2, "", 0, 2, b"d" * 32)
