@@ -1,40 +1,38 @@
-"""The map of the house, held against the code.
+"""Checks the package's imports against its layers.
 
-Imports only look down, and floors beside each other never import each other. Imports inside functions and
-under TYPE_CHECKING count as well: a floor that needs a name from above for its types still knows too much.
+Imports point down, and layers on the same line never import each other. Imports inside functions and under
+TYPE_CHECKING count too, since they are dependencies as well.
 
     cli
-    bench   demo   sim     (side by side; sim knows no server, cluster or api: it drives the same peers without)
+    bench   demo   sim     (sim drives the same peers as the server, without server, cluster or api)
     pytest_plugin          (a market for tests)
     aio, sync              (the ledger for programs that do not run Trio)
     verification           (offline checks of stores, exports and the machine)
-    load                   (what is thrown at a network, by bench and demo)
-    web                    (the market over HTTP, beside a node)
+    load                   (load generation for bench and demo)
+    web                    (the explorer and the HTTP API)
     data                   (the index as tables: export, SQL, audit rules)
     reports   iso20022     (reports and audit trails from a node's files; messages and their exceptions queue)
     cluster
     server
-    light                  (a client that checks what it is told)
-    api                    (of the network only its sockets, transport/, and the certificates they need)
-                           (and of storage how a small file is kept whole, files.py)
+    light                  (the light client)
+    api                    (the client; from network it imports only transport/ and certificates.py,
+                            and from storage only files.py)
     signers                (encrypted keys and external signers)
-    storage                (knows values, neither node nor network)
+    storage                (imports neither node nor network)
     network
     node
-    ledger   consensus     (side by side: an engine orders digests, a ledger executes blocks)
-    contracts              (standard contracts: what is paid when)
+    ledger   consensus     (an engine orders digests, a ledger executes blocks)
+    contracts              (standard contracts: payment schedules)
     primitives
     core
-    _core                  (C; takes the errors and value types that both share from the reference)
+    _core                  (C; imports the shared errors and value types from the reference)
     _reference
-    _moved                 (old import paths; any module that a name has left may ask it)
+    _moved                 (old import paths; any module may import it)
 
-The market has floors of its own (``MARKET``), and nowhere in the package do files import each other in a circle: each
-can be read with nothing in mind but what it imports.
+The market has layers of its own (``MARKET``), and the package has no import cycles.
 
-From primitives to network nothing reads a clock, rolls a die, opens a file or waits: that is what lets the
-simulator and the server drive the very same objects. Only transport/, which moves bytes,
-and certificates.py, which makes keys for them, are free of that rule.
+The layers from primitives to network are pure: they use no clock, randomness or I/O, so the simulator and the server
+drive the same objects. The exceptions are transport/ and certificates.py.
 """
 
 import ast
@@ -52,7 +50,7 @@ REPOSITORY = Path(__file__).resolve().parent.parent
 PACKAGE = REPOSITORY / "p2pledger"
 ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 
-# Floor -> what it may import of this package, besides itself. A dotted name opens one module of a floor.
+# Layer -> what it may import of this package, besides itself. A dotted name opens one module of a layer.
 MAP: dict[str, frozenset[str]] = {
     "_moved": frozenset(),
     "_core": frozenset({"_reference"}),
@@ -103,17 +101,17 @@ MARKET = (
     "agenda",
     "overview",
 )
-"""The floors inside ledger/market/, the lowest first: each imports only from itself and from those before it."""
+"""The layers inside ledger/market/, the lowest first: each imports only from itself and from those before it."""
 
 UPWARD = ("p2pledger.ledger.market.lookup", "p2pledger.ledger.market.catalogue")
 """The one import that points up, made at run time. market/lookup.py gives the reason."""
 
-PURE_FLOORS = frozenset({"primitives", "contracts", "ledger", "consensus", "node", "network"})
+PURE_LAYERS = frozenset({"primitives", "contracts", "ledger", "consensus", "node", "network"})
 SHELL = frozenset({"network/transport", "network/certificates.py"})
-"""Folders and files of the pure floors that wait, or ask the machine."""
+"""Folders and files of the pure layers that may do I/O."""
 IMPURE_MODULES = frozenset(
     {
-        # clocks, dice, files and waiting
+        # clocks, randomness and I/O
         "asyncio", "datetime", "os", "pathlib", "random", "secrets", "socket", "sqlite3", "threading", "time",
         "trio",
         # and the ways around them
@@ -125,14 +123,14 @@ IMPURE_MODULES = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Import:
-    """One imported module: where it stands, and its full dotted name."""
+    """One imported module: its line, and its full dotted name."""
 
     line: int
     module: str
 
 
 def modules(package: Path) -> list[Path]:
-    """Every Python file of the package, stubs included, save the lazy root, which must name all floors."""
+    """Every Python file of the package, stubs included, except the lazy root, which must name all layers."""
     found = [*package.rglob("*.py"), *package.rglob("*.pyi")]
     return sorted(path for path in found if path != package / "__init__.py")
 
@@ -147,13 +145,13 @@ def parsed(path: Path) -> ast.Module:
     return _tree(path.read_text(encoding="utf-8"), str(path))
 
 
-def floor_of(path: Path, package: Path) -> str:
-    """The floor in which a file stands: the first part of its path below the package, without suffix."""
+def layer_of(path: Path, package: Path) -> str:
+    """The layer of a file: the first part of its path below the package, without suffix."""
     return path.relative_to(package).parts[0].split(".")[0]
 
 
 def imports(tree: ast.AST, package: Path) -> Iterator[Import]:
-    """All imports of a file; `from p2pledger import x` is told as p2pledger.x where x is a module."""
+    """All imports of a file; `from p2pledger import x` is reported as p2pledger.x where x is a module."""
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
             for alias in node.names:
@@ -171,52 +169,52 @@ def imports(tree: ast.AST, package: Path) -> Iterator[Import]:
 
 
 def layer_faults(path: Path, package: Path = PACKAGE) -> list[str]:
-    """What the imports of one file do against the map, one sentence each, with file and line."""
+    """The imports of one file that violate the layers, one sentence each, with file and line."""
     place = path.relative_to(package.parent).as_posix()
-    floor = floor_of(path, package)
-    if floor not in MAP:
-        return [f"{place}:1: the floor {floor!r} is not on the map; give it a place in tests/test_layers.py"]
+    layer = layer_of(path, package)
+    if layer not in MAP:
+        return [f"{place}:1: the layer {layer!r} is not on the map; give it a place in tests/test_layers.py"]
     faults = []
     for found in imports(parsed(path), package):
         where = f"{place}:{found.line}"
         parts = found.module.split(".")
         if not parts[0]:
-            faults.append(f"{where}: relative import; say the full name, so that floors are seen")
+            faults.append(f"{where}: relative import; say the full name, so that layers are seen")
         elif parts == [package.name]:
-            faults.append(f"{where}: imports from the package root, which knows all floors; name the module itself")
-        elif parts[0] == package.name and parts[1] != floor:
-            allowed = MAP[floor] | {"_moved"}
+            faults.append(f"{where}: imports from the package root, which knows all layers; name the module itself")
+        elif parts[0] == package.name and parts[1] != layer:
+            allowed = MAP[layer] | {"_moved"}
             if parts[1] not in allowed and ".".join(parts[1:3]) not in allowed:
                 faults.append(
-                    f"{where}: {floor} imports {found.module}, but may import only "
+                    f"{where}: {layer} imports {found.module}, but may import only "
                     f"{', '.join(sorted(allowed)) or 'nothing of this package'}"
                 )
     return list(dict.fromkeys(faults))
 
 
 def market_faults(path: Path, package: Path = PACKAGE) -> list[str]:
-    """What the imports of one file do against the floors inside the market, one sentence each."""
+    """The imports of one file that violate the layers inside the market, one sentence each."""
     market = package / "ledger" / "market"
     if market not in path.parents or path == market / "__init__.py":
         return []
-    place, floor = path.relative_to(package.parent).as_posix(), path.relative_to(market).parts[0].split(".")[0]
-    if floor not in MARKET:
-        return [f"{place}:1: the floor {floor!r} is not one of the market's; give it a place in tests/test_layers.py"]
-    allowed = MARKET[: MARKET.index(floor) + 1]
+    place, layer = path.relative_to(package.parent).as_posix(), path.relative_to(market).parts[0].split(".")[0]
+    if layer not in MARKET:
+        return [f"{place}:1: the layer {layer!r} is not one of the market's; give it a place in tests/test_layers.py"]
+    allowed = MARKET[: MARKET.index(layer) + 1]
     faults = []
     for found in imports(parsed(path), package):
         parts = found.module.split(".")
-        if (f"p2pledger.ledger.market.{floor}", found.module) == UPWARD:
+        if (f"p2pledger.ledger.market.{layer}", found.module) == UPWARD:
             continue
         if parts[1:3] == ["ledger", "market"] and "".join(parts[3:4]) not in allowed:
             faults.append(
-                f"{place}:{found.line}: {floor} imports {found.module}, but only {', '.join(allowed)} are below"
+                f"{place}:{found.line}: {layer} imports {found.module}, but only {', '.join(allowed)} are below"
             )
     return faults
 
 
-def circle(package: Path = PACKAGE) -> list[str]:
-    """Modules of which each imports the next, and the last is the first; empty where there is no such circle."""
+def cycle(package: Path = PACKAGE) -> list[str]:
+    """Modules of which each imports the next, and the last is the first; empty if there is no cycle."""
     needs: dict[str, set[str]] = {}
     for path in modules(package):
         name = ".".join(path.relative_to(package.parent).with_suffix("").parts).removesuffix(".__init__")
@@ -230,88 +228,88 @@ def circle(package: Path = PACKAGE) -> list[str]:
     return []
 
 
-def lost_names(path: Path, house: Path = REPOSITORY) -> list[str]:
+def lost_names(path: Path, root: Path = REPOSITORY) -> list[str]:
     """The Python files that a text names in back quotes, by the end of their path, and that are not there."""
     text = path.read_text(encoding="utf-8")
     return [
-        f"{path.relative_to(house).as_posix()}:{text.count(chr(10), 0, found.start()) + 1}: there is no {found[1]}"
+        f"{path.relative_to(root).as_posix()}:{text.count(chr(10), 0, found.start()) + 1}: there is no {found[1]}"
         for found in re.finditer(r"`([a-z_/]+\.py)`", text)
-        if not any(folder.joinpath(found[1]).exists() for folder in _folders(house))
+        if not any(folder.joinpath(found[1]).exists() for folder in _folders(root))
     ]
 
 
 @cache
-def _folders(house: Path) -> list[Path]:
-    return [house, *(path for part in ("p2pledger", "tests") for path in (house / part, *(house / part).rglob("*/")))]
+def _folders(root: Path) -> list[Path]:
+    return [root, *(path for part in ("p2pledger", "tests") for path in (root / part, *(root / part).rglob("*/")))]
 
 
 def purity_faults(path: Path, package: Path = PACKAGE) -> list[str]:
-    """Clocks, dice, files and waiting in one file of the pure floors, one sentence each with its place."""
+    """Uses of clocks, randomness or I/O in one file of a pure layer, each with file and line."""
     place = path.relative_to(package.parent).as_posix()
-    floor = floor_of(path, package)
+    layer = layer_of(path, package)
     inside = path.relative_to(package)
-    if floor not in PURE_FLOORS or SHELL & {inside.as_posix(), inside.parent.as_posix()}:
+    if layer not in PURE_LAYERS or SHELL & {inside.as_posix(), inside.parent.as_posix()}:
         return []
     tree = parsed(path)
     faults = []
     for found in imports(tree, package):
         if found.module.split(".")[0] in IMPURE_MODULES:
             faults.append(
-                f"{place}:{found.line}: imports {found.module}; {floor} is pure: clock, chance and I/O "
+                f"{place}:{found.line}: imports {found.module}; {layer} is pure: time, randomness and I/O "
                 "come in as arguments and go out as effects"
             )
     for node in ast.walk(tree):
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id == "open":
-            faults.append(f"{place}:{node.lineno}: calls open(); {floor} is pure: files belong to storage or server")
+            faults.append(f"{place}:{node.lineno}: calls open(); {layer} is pure: files belong to storage or server")
         if isinstance(node, ast.AsyncFunctionDef | ast.Await | ast.AsyncFor | ast.AsyncWith):
-            faults.append(f"{place}:{node.lineno}: waits; {floor} is pure: only the shell is async")
+            faults.append(f"{place}:{node.lineno}: waits; {layer} is pure: only the shell is async")
     return faults
 
 
-def test_imports_only_look_down() -> None:
+def test_imports_point_down() -> None:
     faults = [fault for path in modules(PACKAGE) for fault in layer_faults(path)]
     assert not faults, "\n" + "\n".join(faults)
 
 
-def test_the_market_only_looks_down_too() -> None:
+def test_the_market_imports_point_down_too() -> None:
     faults = [fault for path in modules(PACKAGE) for fault in market_faults(path)]
     assert not faults, "\n" + "\n".join(faults)
 
 
-def test_no_files_import_each_other_in_a_circle() -> None:
-    found = circle()
+def test_no_files_import_each_other_in_a_cycle() -> None:
+    found = cycle()
     assert not found, "\nimports ".join(found)
 
 
 def test_files_that_are_named_are_there() -> None:
-    """Heads and the architecture say where something is done; it is to be found there when it has moved, too."""
+    """File names in docstrings and in the architecture page must follow a move."""
     faults = [fault for path in (*modules(PACKAGE), ARCHITECTURE) for fault in lost_names(path)]
     assert not faults, "\n" + "\n".join(faults)
 
 
-def test_pure_floors_read_no_clock_roll_no_die_open_no_file() -> None:
+def test_pure_layers_use_no_clock_randomness_or_io() -> None:
     faults = [fault for path in modules(PACKAGE) for fault in purity_faults(path)]
     assert not faults, "\n" + "\n".join(faults)
 
 
-def test_the_map_itself_only_looks_down() -> None:
-    """No circle: every floor can be put above all that it imports."""
+def test_the_map_has_no_cycle() -> None:
+    """No cycle: every layer can be put above all that it imports."""
     placed: set[str] = set()
     while len(placed) < len(MAP):
         ready = {
-            floor
-            for floor, allowed in MAP.items()
-            if floor not in placed and {name.split(".")[0] for name in allowed} <= placed
+            layer
+            for layer, allowed in MAP.items()
+            if layer not in placed and {name.split(".")[0] for name in allowed} <= placed
         }
-        assert ready, f"a circle among {sorted(set(MAP) - placed)}"
+        assert ready, f"a cycle among {sorted(set(MAP) - placed)}"
         placed |= ready
 
 
-# A small house of our own shows that the checks can fail, and that they fail for the right reason.
+# A small sample package shows that the checks can fail, and that they fail for the right reason.
 
 
 @pytest.fixture
-def house(tmp_path: Path) -> Path:
+def package(tmp_path: Path) -> Path:
     package = tmp_path / "p2pledger"
     for file in ("__init__.py", "core.py", "node/__init__.py", "node/pool.py", "network/__init__.py",
                  "network/transport/__init__.py", "network/peer.py"):  # fmt: skip
@@ -338,11 +336,11 @@ def house(tmp_path: Path) -> Path:
         ("core.pyi", "import p2pledger.node", "core.pyi:1: core imports p2pledger.node"),
     ],
 )  # fmt: skip
-def test_an_import_upwards_or_sideways_is_named(house: Path, file: str, source: str, fault: str) -> None:
-    path = house / file
+def test_an_import_upwards_or_sideways_is_named(package: Path, file: str, source: str, fault: str) -> None:
+    path = package / file
     path.parent.mkdir(exist_ok=True)
     path.write_text(source)
-    [sentence] = layer_faults(path, house)
+    [sentence] = layer_faults(path, package)
     assert fault in sentence
 
 
@@ -357,11 +355,11 @@ def test_an_import_upwards_or_sideways_is_named(house: Path, file: str, source: 
         ("cli/a.py", "from p2pledger import __version__\nimport p2pledger.sim.world"),
     ],
 )
-def test_an_import_downwards_is_allowed(house: Path, file: str, source: str) -> None:
-    path = house / file
+def test_an_import_downwards_is_allowed(package: Path, file: str, source: str) -> None:
+    path = package / file
     path.parent.mkdir(exist_ok=True)
     path.write_text(source)
-    assert layer_faults(path, house) == []
+    assert layer_faults(path, package) == []
 
 
 @pytest.mark.parametrize(
@@ -374,17 +372,17 @@ def test_an_import_downwards_is_allowed(house: Path, file: str, source: str) -> 
         ("async def f(): ...", "waits"),
     ],
 )
-def test_impurity_is_named(house: Path, source: str, fault: str) -> None:
-    path = house / "node" / "a.py"
+def test_impurity_is_named(package: Path, source: str, fault: str) -> None:
+    path = package / "node" / "a.py"
     path.write_text(source)
-    [sentence] = purity_faults(path, house)
+    [sentence] = purity_faults(path, package)
     assert fault in sentence
 
 
-def test_the_shell_files_may_wait(house: Path) -> None:
-    path = house / "network" / "transport" / "session.py"
+def test_the_shell_files_may_wait(package: Path) -> None:
+    path = package / "network" / "transport" / "session.py"
     path.write_text("import trio\nasync def f(): ...")
-    assert purity_faults(path, house) == []
+    assert purity_faults(path, package) == []
 
 
 @pytest.mark.parametrize(
@@ -399,21 +397,21 @@ def test_the_shell_files_may_wait(house: Path) -> None:
         ("stalls/a.py", "", "'stalls' is not one of the market's"),
     ],
 )
-def test_an_import_upwards_inside_the_market_is_named(house: Path, file: str, source: str, fault: str) -> None:
-    market = house / "ledger" / "market"
+def test_an_import_upwards_inside_the_market_is_named(package: Path, file: str, source: str, fault: str) -> None:
+    market = package / "ledger" / "market"
     for each in ("move.py", file):
         (market / each).parent.mkdir(parents=True, exist_ok=True)
         (market / each).touch()
     (market / file).write_text(source)
-    [sentence] = market_faults(market / file, house)
+    [sentence] = market_faults(market / file, package)
     assert fault in sentence
 
 
-def test_inside_the_market_one_may_look_down_and_beside(house: Path) -> None:
-    path = house / "ledger" / "market" / "features" / "a.py"
+def test_inside_the_market_one_may_import_down_and_within_a_layer(package: Path) -> None:
+    path = package / "ledger" / "market" / "features" / "a.py"
     path.parent.mkdir(parents=True)
     path.write_text("from p2pledger.ledger.market.features.b import f\nfrom p2pledger.ledger.market.move import move")
-    assert market_faults(path, house) == []
+    assert market_faults(path, package) == []
 
 
 @pytest.mark.parametrize(
@@ -424,16 +422,16 @@ def test_inside_the_market_one_may_look_down_and_beside(house: Path) -> None:
         "if TYPE_CHECKING:\n    from p2pledger.node import a",
     ],
 )
-def test_a_circle_is_named(house: Path, back: str) -> None:
-    (house / "node" / "a.py").write_text("from p2pledger.node import pool")
-    (house / "node" / "pool.py").write_text("from p2pledger.node.b import f")
-    assert circle(house) == []
-    (house / "node" / "b.py").write_text(back)
-    found = [name.split(".")[-1] for name in circle(house)]
+def test_a_cycle_is_named(package: Path, back: str) -> None:
+    (package / "node" / "a.py").write_text("from p2pledger.node import pool")
+    (package / "node" / "pool.py").write_text("from p2pledger.node.b import f")
+    assert cycle(package) == []
+    (package / "node" / "b.py").write_text(back)
+    found = [name.split(".")[-1] for name in cycle(package)]
     assert set(pairwise(found)) == {("a", "pool"), ("pool", "b"), ("b", "a")}
 
 
-def test_a_file_that_is_named_and_gone_is_told(house: Path) -> None:
-    path = house / "node" / "a.py"
+def test_a_file_that_is_named_and_gone_is_reported(package: Path) -> None:
+    path = package / "node" / "a.py"
     path.write_text("""``pool.py`` and ``node/pool.py`` are there.\n``network/pool.py`` is not.""")
-    assert lost_names(path, house.parent) == ["p2pledger/node/a.py:2: there is no network/pool.py"]
+    assert lost_names(path, package.parent) == ["p2pledger/node/a.py:2: there is no network/pool.py"]
