@@ -12,7 +12,9 @@ import inspect
 import re
 import textwrap
 from collections.abc import Iterator, Mapping
+from importlib import import_module
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import pytest
@@ -30,9 +32,13 @@ from p2pledger.primitives.schema.forms import Operation, operation_name
 from p2pledger.server import config, health
 from tests.golden import check_golden
 from tests.protocol_tables import DESCRIBED, GENERATED, UNDESCRIBED
+from tests.released import surface
 from tests.test_documentation_links import anchor_of
 
 DOCS = Path(__file__).resolve().parent.parent / "docs"
+
+PUBLIC_MODULES: tuple[str, ...] = ()
+"""The public modules added after e67925b. To publish one, give it ``__all__`` and list it here; that is permanent."""
 
 COMMANDS = """\
 # Commands
@@ -345,12 +351,22 @@ def parameters(function: Any) -> str:
     return f"({', '.join(shown)})"
 
 
+def module_part(module: ModuleType) -> Iterator[str]:
+    """A public module and each name that it exports."""
+    yield from thing_part(module.__name__, module)
+    for name in module.__all__:
+        thing, path = getattr(module, name), f"{module.__name__}.{name}"
+        yield from thing_part(path, thing) if callable(thing) else (f"## {path}", "", f"`{thing!r}`", "")
+
+
 def python_page() -> str:
     names = [name for name in p2pledger.__all__ if name != "__version__"]
     things = {name: getattr(p2pledger, name) for name in names}
     lines = [PYTHON + "\n".join(f"| [{n}](#{n.lower()}) | {cell(first_paragraph(t))} |" for n, t in things.items()), ""]
     for name, thing in things.items():
         lines += thing_part(name, thing)
+    for module in PUBLIC_MODULES:
+        lines += module_part(import_module(module))
     return "\n".join(lines).rstrip() + "\n"
 
 
@@ -361,6 +377,16 @@ def test_the_page_of_commands_is_what_their_help_says(rewrite: bool, monkeypatch
 
 def test_the_page_of_python_is_what_the_docstrings_say(rewrite: bool) -> None:
     check_golden(DOCS / "reference/python.md", python_page(), rewrite=rewrite)
+
+
+def test_a_new_module_is_internal_unless_the_reference_documents_it() -> None:
+    assert sorted(surface.added_exports()) == sorted(PUBLIC_MODULES), "remove its __all__, or add it to PUBLIC_MODULES"
+
+
+def test_a_public_module_is_documented_with_all_its_names() -> None:
+    module = import_module("p2pledger.primitives.hashing")
+    headings = [line for line in module_part(module) if line.startswith("## ")]
+    assert headings == [f"## {module.__name__}", *(f"## {module.__name__}.{name}" for name in module.__all__)]
 
 
 def fields_table(kind: type) -> Iterator[str]:

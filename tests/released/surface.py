@@ -23,6 +23,9 @@ from types import ModuleType
 from typing import Any
 
 PACKAGE = "p2pledger"
+RELEASED_MODULES = frozenset(Path(__file__).with_name("exported_modules.txt").read_text(encoding="utf-8").split())
+"""The modules of 8b1b3a8 and e67925b, all of which were public. The list is closed: a later module is internal unless
+it has ``__all__``, and then the Python reference must document it. A moved module is public under its released path."""
 BY_POSITION = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
 BY_NAME = ("KEYWORD_ONLY", "POSITIONAL_OR_KEYWORD")
 
@@ -33,12 +36,40 @@ Description = Mapping[str, Any]
 
 
 def described() -> Description:
-    """Everything of the package that this interpreter finds."""
-    package = import_module(PACKAGE)
-    names = [PACKAGE, *(found.name for found in pkgutil.walk_packages(package.__path__, f"{PACKAGE}."))]
-    public = [name for name in names if not any(part.startswith("_") for part in name.split("."))]
-    modules = {name: names_of(import_module(name)) for name in public}
-    return {"modules": modules, "commands": commands(), **spoken(Path(package.__path__[0]))}
+    """The public surface of the package that this interpreter finds."""
+    modules = {name: names_of(import_module(name)) for name in public_modules()}
+    return {"modules": modules, "commands": commands(), **spoken(Path(import_module(PACKAGE).__path__[0]))}
+
+
+def public_modules() -> list[str]:
+    """The released paths that this version has, and the modules that it exports in addition."""
+    moved = moved_modules()
+    present = {*present_modules(), *moved, *(name.rpartition(".")[0] for name in moved)}
+    return sorted({*(RELEASED_MODULES & present), *added_exports()})
+
+
+def added_exports() -> list[str]:
+    """The modules with ``__all__`` that are neither released nor the present home of a released one."""
+    moved = moved_modules()
+    released = {moved.get(name, name) for name in RELEASED_MODULES}
+    return [name for name in present_modules() if name not in released and hasattr(import_module(name), "__all__")]
+
+
+def present_modules() -> list[str]:
+    """All modules of the package, except those with a leading underscore."""
+    found = pkgutil.walk_packages(import_module(PACKAGE).__path__, f"{PACKAGE}.")
+    return [PACKAGE, *(each.name for each in found if "._" not in each.name)]
+
+
+def moved_modules() -> Mapping[str, str]:
+    """Old path -> present path. The first release has no such table."""
+    return getattr(getattr(import_module(PACKAGE), "_moved", None), "MODULES", {})
+
+
+def promised(record: Description) -> Description:
+    """A release's record without its internal modules, which it lists with no names."""
+    modules = {name: names for name, names in record["modules"].items() if names or name in RELEASED_MODULES}
+    return {**record, "modules": modules}
 
 
 def names_of(module: ModuleType) -> Description:

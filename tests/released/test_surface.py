@@ -23,7 +23,7 @@ from tests.released.history import RELEASED, REPOSITORY, source_of
 @pytest.mark.parametrize("commit", RELEASED)
 def test_what_the_record_of_a_release_lists_is_there(commit: str, shared_data: Path) -> None:
     record = json.loads((shared_data / "released" / commit / "surface.json").read_text(encoding="utf-8"))
-    found = list(surface.faults(record))
+    found = list(surface.faults(surface.promised(record)))
     assert not found, "\n" + "\n".join(found)
 
 
@@ -40,6 +40,15 @@ def test_what_a_release_says_of_itself_is_true_here(commit: str, tmp_path: Path)
     )
     found = list(surface.faults(json.loads(told.stdout)))
     assert not found, "\n" + "\n".join(found)
+
+
+def test_the_next_release_promises_released_paths_and_no_internal_modules() -> None:
+    public = set(surface.public_modules())
+    assert public == surface.RELEASED_MODULES | set(surface.added_exports())
+    assert "p2pledger.cli.walk" in public
+    assert not public & {"p2pledger.verification.walk", "p2pledger.verification.exports"}
+    record = {"modules": {"p2pledger.cli": {}, "p2pledger.verification": {}, "p2pledger.books": {"Book": {}}}}
+    assert list(surface.promised(record)["modules"]) == ["p2pledger.cli", "p2pledger.books"]
 
 
 def test_exit_codes_mean_what_they_meant() -> None:
