@@ -14,10 +14,10 @@ from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading import readers
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import OPERATIONS
-from p2pledger.primitives.chain.versions import FIRST_RULES, RULES_VERSIONS, Gate
+from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.forms import Operation, operation_name, versions_within
 
 UNDESCRIBED = "(describe this)"
 
@@ -48,7 +48,7 @@ def extensions(kind: type[Operation], version: int) -> Iterator[str]:
     for field in kind.form:
         if field.since == version:
             yield f"new field `{field.name}`"
-        elif getattr(field, "more_since", FIRST_RULES) == version:
+        elif version in versions_within((field,)):
             yield f"higher limit for `{field.name}`"
 
 
