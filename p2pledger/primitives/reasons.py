@@ -6,7 +6,7 @@ part of the protocol (docs/reference/protocol/transactions.md): they never chang
 
 from __future__ import annotations
 
-from enum import IntEnum
+from enum import IntEnum, unique
 from typing import Final, Self
 
 __all__ = ["MOST_RULE_BYTES", "REASONS", "WHOLE_TRANSACTION", "Reason", "rule_named", "sentence_of"]
@@ -18,6 +18,7 @@ MOST_RULE_BYTES: Final = 64
 """The longest name of a rule that goes with a receipt, in UTF-8."""
 
 
+@unique
 class Reason(IntEnum):
     """The codes by name, each with its sentence."""
 

@@ -7,7 +7,7 @@ order: by time, then kind, then reference. The rules that create, change and end
 
 from __future__ import annotations
 
-from enum import IntEnum
+from enum import IntEnum, unique
 from typing import ClassVar, Self
 
 from p2pledger.ledger.books import Books, Readable
@@ -18,6 +18,7 @@ from p2pledger.primitives.deferred import dataclass
 __all__ = ["Due", "DueItem", "DueKind", "due_key", "next_due_ms", "schedule", "unschedule"]
 
 
+@unique
 class DueKind(IntEnum):
     """The numbers stand in keys of DUE and never change their meaning."""
 

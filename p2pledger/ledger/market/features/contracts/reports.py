@@ -1,4 +1,4 @@
-"""What contracts add to tasks, exposure and the cash ladder."""
+"""The entries of contracts in tasks, exposure and the cash ladder."""
 
 from __future__ import annotations
 

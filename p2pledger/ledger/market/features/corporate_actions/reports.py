@@ -1,4 +1,4 @@
-"""What corporate actions add to tasks and the cash ladder."""
+"""The entries of corporate actions in tasks and the cash ladder."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What escrows add to tasks and account statements."""
+"""The entries of escrows in tasks and account statements."""
 
 from __future__ import annotations
 

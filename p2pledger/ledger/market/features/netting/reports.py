@@ -1,4 +1,4 @@
-"""What netting adds to exposure and the cash ladder."""
+"""The entries of netting in exposure and the cash ladder."""
 
 from __future__ import annotations
 

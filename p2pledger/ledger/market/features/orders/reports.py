@@ -1,4 +1,4 @@
-"""What regulatory orders add to account statements."""
+"""The entries of regulatory orders in account statements."""
 
 from __future__ import annotations
 

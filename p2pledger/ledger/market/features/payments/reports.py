@@ -1,4 +1,4 @@
-"""What interbank payments add to tasks and exposure."""
+"""The entries of interbank payments in tasks and exposure."""
 
 from __future__ import annotations
 

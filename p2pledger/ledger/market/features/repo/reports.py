@@ -1,4 +1,4 @@
-"""What repos add to tasks, exposure and the cash ladder."""
+"""The entries of repos in tasks, exposure and the cash ladder."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What instructions, fails, limits and market claims add to tasks, statements, exposure and the cash ladder."""
+"""The entries of instructions, fails, limits and market claims in tasks, statements, exposure and the cash ladder."""
 
 from __future__ import annotations
 
