@@ -4,7 +4,7 @@ It reads the market from the index of the node and blocks from its block log, so
 Only what needs the node itself goes there over a session: submission, simulation, proofs.
 
     records.py      records as JSON, and the schema of that JSON, from one walk over their fields
-    look.py         one look at the market: at which height, for whom, and until when
+    read_context.py the height, reader and deadline of a request
     resources.py    how a question and its answer become a resource, and the list of all of them
     market.py, chain.py, network.py, ...    the resources
     openapi.py      their description, made from the same dataclasses
@@ -13,7 +13,7 @@ Only what needs the node itself goes there over a session: submission, simulatio
     guard.py        hosts, origins, prefixes and limits
     app.py          all of this as one application
     serving.py      the process
-    beside.py       the same process, started for a cluster or a demonstration
+    launcher.py     the same process, started for a cluster or a demonstration
     static/         the explorer (docs/start/explorer.md)
 """
 

@@ -57,8 +57,8 @@ starts from one block that all its honest validators hold as final, like a netwo
     engine.py       Simplex: the rules, in the order of the paper
     rounds.py       what is known of the views above the final one
     tree.py         which blocks are known, handed over, and missing
-    pace.py         how long to wait
-    early.py        messages of the next epoch
+    timeouts.py     the view timeout and resend intervals
+    next_epoch.py   early messages of the next epoch
     recovered.py    what a start needs
 """
 

@@ -1,8 +1,8 @@
 """Activation: how a quorum of validators puts the next rules version (``versions.py``) into force.
 
-What a block does is decided by the rules version in its header (``Header.protocol_version``). Each genesis has
-a first one; those of 8b1b3a8 have version 1. Whatever changes what a block does is a new version. The old ones stay
-executable: who joins a network executes its chain from the beginning.
+A block's result depends on the rules version in its header (``Header.protocol_version``). Each genesis has
+a first one; those of 8b1b3a8 have version 1. Any change to a result needs a new version. The old ones stay
+executable: a new node executes its chain from the beginning.
 
 An *activation* names a version, the epoch with whose first block it comes into force, and the approvals of validators.
 The first one travels as a file that each node reads, since version 1 has no operation for it; from version 3 on it is

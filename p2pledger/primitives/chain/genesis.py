@@ -1,4 +1,4 @@
-"""The genesis: everything that the members agree on before the first block. Its hash names the network.
+"""The genesis: the initial configuration that the members agree on. Its hash identifies the network.
 
 It is stored and hashed as canonical MessagePack (docs/reference/protocol/blocks.md):
 
@@ -12,7 +12,7 @@ at its end.
 Accounts get the identifier of their name; assets and supply come later, by transactions. Native money, in which fees
 are paid and which is staked, is there from the beginning or earned with blocks.
 
-The *profile* says who takes part and what it costs, the *engine* how the one is chosen who writes the next block:
+The *profile* sets admission and fees, and the *engine* selects the producer of the next block:
 
     profile       takes part                 fees and rewards    engine unless another is named
     public        anybody with a key         a fee is due        pow

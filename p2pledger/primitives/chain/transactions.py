@@ -1,7 +1,7 @@
-"""Transactions and their operations, one at a time: for clients that make them, for the slow path, for display.
+"""Transactions and their operations as single values, for clients, the Python rules and display.
 
-Whole batches are scanned by the core (``core.scan_batch``), which judges form by the same rules; the tests hold the
-two against each other. Formats: docs/reference/protocol/transactions.md.
+The core scans whole batches (``core.scan_batch``) and validates them against the same schemas; tests compare the two.
+The formats are in docs/reference/protocol/transactions.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Work: what a transaction may cost to execute, known from its bytes alone (docs/operating/capacity.md).
+"""Work: a bound on a transaction's execution cost, computed from its bytes (docs/operating/capacity.md).
 
 One unit is a microsecond of the machine on which benchmarks/bench_work.py measured the rules in Python. The core is
 far faster, but any transaction may be left to Python: one that a guard refuses, for example.

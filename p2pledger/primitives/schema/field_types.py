@@ -1,6 +1,6 @@
-"""Types for the fields of records: what a value is to Python, and which kind of field it is (``forms.py``).
+"""Annotated types for the fields of records: each pairs a Python type with a field kind (``forms.py``).
 
-A list names its items by the word that stands here, so that a fault speaks of a `topic` and not of the `required`.
+Error messages call the items of a list by the name given here: a `topic`, rather than the list `required`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Fields: what may stand in one place of an encoded array, each kind with its width and limits.
+"""Field kinds: the values allowed at one position of an encoded array, with their widths and limits.
 
-A field is one of few encodings: bytes of a width, a number, a truth value, text. What differs beyond that is what it
-means to people. How fields make up records, and these operations, rows and messages: ``forms.py``.
+There are four encodings: fixed-width bytes, integers, booleans and text. Kinds with the same encoding differ in how
+they are parsed and displayed. ``forms.py`` combines fields into operations, rows and messages.
 """
 
 from __future__ import annotations

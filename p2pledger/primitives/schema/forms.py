@@ -1,4 +1,4 @@
-"""The form of a record, written down once: its annotated fields, in order.
+"""The schema of a record, defined once by its annotated fields, in order.
 
     @dataclass(frozen=True, slots=True)
     class SetHold(Operation):
@@ -7,20 +7,20 @@
         party: Account
         on: bool
 
-To a type checker these are bytes, bytes and a truth value. What more there is to say of a field stands in its
+To a type checker these are bytes, bytes and a boolean. All further properties of a field are in its
 annotation: `Annotated[str, within(1, 64)]` is a text of so many bytes, `Annotated[tuple[Leg, ...], within(0, 600)]`
 a list of so many legs, `Annotated[Account, OPTIONAL]` an account or none; the common ones have names
 (``field_types.py``). A plain type is a field without limits of its own, and a dataclass is an array of its
 fields. `Annotated` with a kind of field (``fields.py``) is that kind.
 
 All that is hashed, signed, stored or sent by name is such a record: operations (the array `[code, field, ...]`),
-messages, rows of the state, statements. From the form come that array and the way back (here), and for operations also
+messages, rows of the state, responses. The schema gives the encoder and decoders (here), and for operations also
 the schema check of both cores (``native/generated/operation_schemas.h`` and ``_reference/operation_schemas.py``,
 written by ``make forms``), texts for people (``notation/operations.py``) and docs/reference/operations.md.
 
-There are two ways back. ``reader_of`` judges what somebody sent. ``restorer_of`` takes what this node has written
-itself, or a certified root vouches for, and looks at nothing but the number of fields. For each record the functions
-are made once, as source that says what one would write by hand: no loop over fields is left when they run.
+There are two decoders. ``reader_of`` validates untrusted input. ``restorer_of`` reads data that this node wrote or that
+a certified root proves, and checks only the number of fields. Both are generated once for each record, as straight-line
+source without a loop over the fields.
 
 A record may *grow* in any number of later rules versions, and keeps the bytes that it had:
 

@@ -8,7 +8,7 @@ executes them again with the same core, and keeps what they did by account, by r
     past.py        the views of the market at any height
     service.py     answers clients, on a port of its own
     __main__.py    the process
-    beside.py      how a node starts it, and starts it again
+    launcher.py    starts and restarts the process for a node
 """
 
 from typing import TYPE_CHECKING
