@@ -73,3 +73,8 @@ def test_the_command_line_starts_without_anything_heavy() -> None:
 
 def test_the_package_says_that_it_is_typed() -> None:
     assert (PACKAGE / "py.typed").exists()
+
+
+def test_a_command_that_asks_a_node_does_not_load_the_market() -> None:
+    script = "import sys, p2pledger.cluster.remote; print(*[name for name in sys.modules if '.features' in name])"
+    assert subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "\n"

@@ -12,15 +12,17 @@ stalled       work has waited for half a minute or more, and no block has become
 from __future__ import annotations
 
 from collections import Counter
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
 from p2pledger.ledger.tables import Table
-from p2pledger.network.peer import Peer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.server.config import ServerConfig
 from p2pledger.server.readiness import AGREEING, hears_enough
+
+if TYPE_CHECKING:  # Every command that asks a node imports this file, and needs neither the node nor the ledger.
+    from p2pledger.network.peer import Peer
 
 __all__ = ["HEALTHY", "STATES", "Health", "Monitor"]
 
