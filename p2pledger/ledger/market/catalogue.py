@@ -18,6 +18,7 @@ from p2pledger.ledger.market.features.governance.feature import GOVERNANCE
 from p2pledger.ledger.market.features.instruments.feature import INSTRUMENTS
 from p2pledger.ledger.market.features.links.feature import LINKS
 from p2pledger.ledger.market.features.netting.feature import NETTING
+from p2pledger.ledger.market.features.obligations.feature import OBLIGATIONS
 from p2pledger.ledger.market.features.offers.feature import OFFERS
 from p2pledger.ledger.market.features.orders.feature import ORDERS
 from p2pledger.ledger.market.features.parties.feature import PARTIES
@@ -42,6 +43,7 @@ FEATURES: Final[tuple[Feature, ...]] = (
     INSTRUMENTS,
     CALENDARS,
     DRAFTS,
+    OBLIGATIONS,
     SETTLEMENT,
     OFFERS,
     PAYMENTS,

@@ -14,6 +14,8 @@ enum {
     GATE_SIDES_CANCEL_VENUE_TRADE = 4,
     GATE_FREE_VALIDATOR_REPORTS = 4,
     GATE_CONTRACTS_KEEP_THEIR_RULES = 5,
+    GATE_CLAIMS_NEVER_LAPSE = 5,
+    GATE_UNFUNDED_INCOME_IS_OWED = 5,
 };
 
 /* Operations. */
@@ -87,6 +89,13 @@ enum {
     CAPACITY = 54,
     DRAFTS = 55,
     RECOVERY = 56,
+    ORDER_BOOKS = 57,
+    ISSUER_SERVICES = 58,
+    PROGRAMS = 59,
+    LEDGER_LINKS = 60,
+    NOTES = 61,
+    OBLIGATIONS = 62,
+    SHARED = 63,
 };
 
 /* Flags of assets. */
@@ -176,6 +185,7 @@ enum {
     DUE_DRAFT_EXPIRY = 29,
     DUE_RECOVERY = 30,
     DUE_GUARDIANS = 31,
+    DUE_COLLECT_DEBTS = 34,
 };
 
 /* Roles of parties. */

@@ -37,6 +37,8 @@ class Gate(Enum):
     FREE_VALIDATOR_REPORTS = 4, "A validator pays no fee for a lone latency attestation or report of equivocation."
 
     CONTRACTS_KEEP_THEIR_RULES = 5, "A contract or serviced bond records its rules version and keeps that schedule."
+    CLAIMS_NEVER_LAPSE = 5, "A market claim is owed until it is paid, whatever the seller held or received."
+    UNFUNDED_INCOME_IS_OWED = 5, "Underfunded income is paid pro rata after a grace period, and the rest stays owed."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

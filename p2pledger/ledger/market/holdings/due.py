@@ -47,6 +47,7 @@ class DueKind(IntEnum):
     DRAFT_EXPIRY = 29
     RECOVERY = 30
     GUARDIANS = 31
+    COLLECT_DEBTS = 34
 
 
 @dataclass(frozen=True, slots=True)
