@@ -1,6 +1,6 @@
 """The command line. ``main`` is all that this file offers; everything else is loaded when it is called.
 
-Data go to stdout, talk goes to stderr. Exit codes:
+Data go to stdout, messages to stderr. Exit codes:
 
     0  done                       4  cannot connect
     1  a check failed             5  timed out
@@ -34,14 +34,14 @@ def main() -> None:
         # Whoever closed one of them (2>&-) does not want it; and print would write to stdout what was for stderr.
         sys.stdout = sys.stdout or os.fdopen(os.open(os.devnull, os.O_WRONLY), "w")
         sys.stderr = sys.stderr or os.fdopen(os.open(os.devnull, os.O_WRONLY), "w")
-        from p2pledger.cli.app import app
         from p2pledger.cli.output import show_all_letters
-        from p2pledger.cli.usage import narrowed
+        from p2pledger.cli.tree import build_app
 
+        app = build_app(sys.argv[1:])
         show_all_letters(sys.stdout)
         if is_heard:
             signal.signal(signal.SIGINT, signal.default_int_handler)
-        narrowed(app, sys.argv[1:])()
+        app()
     except KeyboardInterrupt:  # before a command was there to say it
         sys.exit(130)
 

@@ -132,7 +132,7 @@ import os, signal, sys
 
 class Interrupts:
     def find_spec(self, name, path, target=None):
-        if name == "p2pledger.cli.app":
+        if name == "p2pledger.cli.tree":
             os.kill(os.getpid(), signal.SIGINT)
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
