@@ -30,6 +30,8 @@ EXECUTORS = {
 """Both cores with their bulk paths; and the rules in Python alone, since a bulk path hides them for plain cases."""
 RELEASED_COUNTS = {"e67925b": ((1, 3, 4), 113, 25)}
 """Release -> its rules versions, and the numbers of its operations and of its kinds of scheduled tasks."""
+UNREACHABLE_REASONS = {"restricted"}
+"""No rule gives it any more."""
 
 
 @cache
@@ -83,7 +85,7 @@ def replay(recording: Recording, executor: str) -> list[str]:
 
 
 @pytest.mark.parametrize("executor", EXECUTORS)
-@pytest.mark.parametrize("size", ["quick"])
+@pytest.mark.parametrize("size", ["quick", pytest.param("long", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("release", RELEASES)
 def test_recorded_chains_replay_to_their_receipts_and_roots(release: str, size: str, executor: str) -> None:
     if executor == "compiled" and not core.compiled:
@@ -93,7 +95,7 @@ def test_recorded_chains_replay_to_their_receipts_and_roots(release: str, size: 
 
 
 @pytest.mark.parametrize("release", sorted({*RELEASES, *RELEASED_COUNTS}))
-def test_the_quick_chains_use_every_operation_and_task(release: str) -> None:
+def test_the_quick_chains_use_every_operation_task_and_reason(release: str) -> None:
     recording = recording_of(release, "quick")
     assert (recording.rules_versions, len(recording.operations), len(recording.tasks)) == RELEASED_COUNTS[release]
     blocks = {block for chain in recording.chains for block in chain.blocks}
@@ -106,8 +108,10 @@ def test_the_quick_chains_use_every_operation_and_task(release: str) -> None:
         for code in codes
     }
     tasks = {kind for block in blocks for kind in block.tasks}
+    reasons = {reason for block in blocks for reason, _, _ in block.receipts}
     assert [name for code, name in recording.operations.items() if code not in succeeded] == []
     assert [name for kind, name in recording.tasks.items() if kind not in tasks] == []
+    assert {name for code, name in recording.reasons.items() if code not in reasons} <= UNREACHABLE_REASONS
     assert any(block.backlog and len(block.receipts) > 1 for block in blocks)
     assert any(len(block.batches) > 1 for block in blocks)
     assert any({*map(rules_version, chain.blocks)} == {*recording.rules_versions} for chain in recording.chains)

@@ -8,6 +8,9 @@ The log is a stream of MessagePack arrays in the file that ``RECORDER_LOG`` name
 A block that raises has no result and is not logged. Neither is one under a chainspec that no genesis gives.
 """
 
+# These are the module paths of the release: do not update them when modules move.
+# isort: skip_file
+
 import os
 from copy import copy
 from dataclasses import replace
@@ -15,10 +18,10 @@ from functools import cache
 from unittest.mock import patch
 
 import msgpack
-from p2pledger.primitives.validators import Validator
 
 from p2pledger.ledger import genesis_state, transition
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.primitives.validators import Validator
 
 _genesis_state, _execute_block = genesis_state.genesis_state, transition.execute_block
 _specs = {}

@@ -6,13 +6,17 @@ scheduled tasks. Chains under the first rules are also executed under the newest
 
 A greedy set cover then keeps the paths with the most new features for their cost:
 
-    quick.xz    every feature under some rules version, the newest if possible; the chains that ``QUICK`` names
-    long.xz     every other feature under each rules version; the chains that ``LONG`` names
+    quick.xz    the chains that ``QUICK`` names; every operation, task and reason; branches within a budget
+    long.xz     the chains that ``LONG`` names; all other features; and, within a budget, features under older rules
 
 Cost counts executed lines and bytes, not seconds, so equal logs give equal files.
 """
 
+# These are the module paths of the release: do not update them when modules move.
+# isort: skip_file
+
 import heapq
+import math
 import re
 import sys
 from dataclasses import dataclass, field, replace
@@ -20,11 +24,6 @@ from pathlib import Path
 
 import msgpack
 from chain_file import Block, Chain, Recording, operation_codes
-from p2pledger.primitives.blocks import Header
-from p2pledger.primitives.forms import operation_name
-from p2pledger.primitives.genesis import Genesis
-from p2pledger.primitives.rules import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
-from p2pledger.primitives.transactions import OPERATIONS
 
 import p2pledger
 from p2pledger import core
@@ -34,12 +33,19 @@ from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import execute_block, execute_block_in_python
+from p2pledger.primitives.blocks import Header
+from p2pledger.primitives.forms import operation_name
+from p2pledger.primitives.genesis import Genesis
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.rules import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
+from p2pledger.primitives.transactions import OPERATIONS
 
 QUICK = re.compile(r"^scenarios: test_quick|^cases: ")
 LONG = re.compile(r"^scenarios: test_long|^cases: ")
-MAX_QUICK_COST = 1_500_000
-"""A path that costs more goes into the long set."""
+MAX_QUICK_CHAIN_COST = 700_000
+"""A named chain that costs more goes into the long set."""
+QUICK_BUDGET, OLDER_RULES_BUDGET = 5_000_000, 5_000_000
+"""What the greedy cover may add to the quick set, and to the long set for the rules versions before the newest."""
 MAX_BLOCK_BYTES = 60_000
 """Larger blocks are load tests. They are dropped, unless ``LONG`` names their test."""
 BLOCK_COST, BYTE_COST = 1_000, 2
@@ -140,9 +146,8 @@ def extend(parent, name, header, batches):
     return node
 
 
-def may_follow(header, block):
-    earlier = Header.of(msgpack.unpackb(block.header, use_list=False))
-    return header.time_ms >= earlier.time_ms and header.protocol_version >= earlier.protocol_version
+def header_of(encoded):
+    return Header.of(msgpack.unpackb(encoded, use_list=False))
 
 
 def read_logs(paths):
@@ -155,20 +160,23 @@ def read_logs(paths):
                 if len(entry) == 1:
                     genesis = Genesis.decode(entry[0])
                     root = nodes.setdefault(genesis.network_id, Node("genesis", genesis, genesis_state(genesis)))
-                    known[genesis.network_id, root.state.root(), 0] = promoted[root] = root
+                    known[genesis.network_id, root.state.root(), 0, FIRST_RULES] = promoted[root] = root
                     continue
                 name, network_id, before, encoded, signed, after = entry
                 name = f"{path.stem}: {name.removeprefix('::')}"
-                header = Header.of(msgpack.unpackb(encoded, use_list=False))
-                parent = known.get((network_id, before, header.height - 1))
+                header = header_of(encoded)
+                # Equal states arise under several rules versions. Prefer the parent with the block's own.
+                keys = [(network_id, before, header.height - 1, each) for each in range(header.protocol_version, 0, -1)]
+                parent = next((known[key] for key in keys if key in known), None)
                 if parent is None or (sum(map(len, signed)) > MAX_BLOCK_BYTES and not LONG.search(name)):
                     continue  # No chain leads to a state that the test wrote by hand.
-                if parent.block is not None and not may_follow(header, parent.block):
+                if parent.block is not None and header.time_ms < header_of(parent.block.header).time_ms:
                     continue
                 batches = tuple(map(without_signatures, signed))
                 node = extend(parent, name, header, batches)
-                assert node.block.state_root == after, f"{name} gave another root when it was logged"
-                known[network_id, after, header.height] = node
+                if node.block.state_root != after:
+                    continue  # The test had patched a rule.
+                known[network_id, after, header.height, header.protocol_version] = node
                 nodes[node] = node
                 if name not in ends or header.height >= len(ends[name].path()):
                     ends[name] = node
@@ -181,15 +189,15 @@ def read_logs(paths):
     return [node for node in nodes.values() if node.parent is not None], ends
 
 
-def cover(nodes, wanted, kept, max_cost):
-    """Add paths to ``kept`` until no affordable one has a wanted feature left."""
+def cover(nodes, wanted, kept, budget=math.inf):
+    """Add paths to ``kept`` until all wanted features are covered, or the budget is spent."""
     for node in kept:
         wanted &= ~node.features
 
     def rating(node):
         gain = (node.features & wanted).bit_count()
         cost = gain and sum(each.cost for each in node.path(kept))
-        return -gain / cost if 0 < cost <= max_cost else 0
+        return -gain / cost if 0 < cost <= budget else 0
 
     queue = [(rating(node), at) for at, node in enumerate(nodes) if node.features & ~node.parent.features & wanted]
     heapq.heapify(queue)
@@ -200,7 +208,9 @@ def cover(nodes, wanted, kept, max_cost):
         if queue and now > queue[0][0]:
             heapq.heappush(queue, (now, at))
         else:
-            kept.update(nodes[at].path(kept))
+            path = nodes[at].path(kept)
+            kept.update(path)
+            budget -= sum(node.cost for node in path)
             wanted &= ~nodes[at].features
 
 
@@ -229,22 +239,21 @@ def save(path, nodes, kept):
     )
 
 
-def main(folder, *logs):
-    nodes, ends = read_logs(logs)
+def choose(folder, nodes, ends):
     print(f"{len(nodes):,} blocks of {len(ends):,} tests")
     quick = set()
     for name, end in ends.items():
-        if QUICK.search(name) and sum(node.cost for node in end.path()) <= MAX_QUICK_COST:
+        if QUICK.search(name) and sum(node.cost for node in end.path()) <= MAX_QUICK_CHAIN_COST:
             quick.update(end.path())
-    basics = sum(1 << bit for (feature, _), bit in BITS.items() if feature[0] in ("operation", "task", "reason"))
-    cover(nodes, features_of(NEWEST_RULES), quick, MAX_QUICK_COST)
-    cover(nodes, features_of(None), quick, MAX_QUICK_COST)
-    cover(nodes, basics & features_of(None), quick, float("inf"))
+    basics = sum(1 << bit for (feature, _), bit in BITS.items() if isinstance(feature[0], str))
+    cover(nodes, features_of(NEWEST_RULES), quick, QUICK_BUDGET)
+    cover(nodes, basics & features_of(None, NEWEST_RULES), quick)
     both = quick | {node for name, end in ends.items() if LONG.search(name) for node in end.path()}
-    cover(nodes, features_of(None, *RULES_VERSIONS), both, float("inf"))
+    cover(nodes, features_of(None, NEWEST_RULES), both)
+    cover(nodes, features_of(*RULES_VERSIONS), both, OLDER_RULES_BUDGET)
     save(folder / "quick.xz", nodes, quick)
     save(folder / "long.xz", nodes, {each for node in both - quick for each in node.path()})
 
 
 if __name__ == "__main__":
-    main(*map(Path, sys.argv[1:]))
+    choose(Path(sys.argv[1]), *read_logs(map(Path, sys.argv[2:])))

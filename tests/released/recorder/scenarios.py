@@ -4,17 +4,14 @@ They are written as tests only so that ``block_log.py`` logs them. Chains of ``t
 kept whole, because they pin arithmetic, which branch coverage does not measure.
 """
 
+# These are the module paths of the release: do not update them when modules move.
+# isort: skip_file
+
 import random
 from dataclasses import replace
 from itertools import product
 
 import pytest
-from p2pledger.primitives.capacity import AttestLatency
-from p2pledger.primitives.forms import operation_name
-from p2pledger.primitives.genesis import Money
-from p2pledger.primitives.rules import NEWEST_RULES, RULES_VERSIONS, ActivateRules
-from p2pledger.primitives.transactions import OPERATIONS, Define, Issue, Transaction, Transfer
-from p2pledger.primitives.work import COSTS, LEAST_BLOCK_WORK
 
 from p2pledger import core
 from p2pledger.contracts.day_counts import CONVENTIONS
@@ -24,12 +21,18 @@ from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.rules_in_force import rules_after
 from p2pledger.load.trades import isin_of
 from p2pledger.primitives import changes
+from p2pledger.primitives.capacity import AttestLatency
+from p2pledger.primitives.forms import operation_name
+from p2pledger.primitives.genesis import Money
 from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.contracts import ExerciseContract, PublishValue, SecureContract
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.names import AssetKind, account_of_key, asset_id, asset_text
+from p2pledger.primitives.rules import NEWEST_RULES, RULES_VERSIONS, ActivateRules
+from p2pledger.primitives.transactions import OPERATIONS, Define, Issue, Transaction, Transfer
+from p2pledger.primitives.work import COSTS, LEAST_BLOCK_WORK
 from tests.core import form_values
 from tests.ledger.market.governance.council import enact
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, SHARE, World, account, founded, genesis

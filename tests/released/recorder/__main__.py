@@ -1,0 +1,81 @@
+"""Record the chains and the stored samples of a release, with that release's own code.
+
+    python -m tests.released.recorder COMMIT [--only chains|samples] [--cases FOLDER]
+
+The release is built from the Git history. The results go to ``tests/released/recorded/COMMIT/``; commit them, add
+COMMIT to ``RELEASED`` in ``history.py``, and never record it again to make a test pass.
+
+The other files of this folder run under the release, not under today's code. So they import the release's module
+paths and test helpers, and must not follow when these move.
+"""
+
+import argparse
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.released.history import RECORDED, environment_of, program_of
+
+HERE = Path(__file__).resolve().parent
+STORIES = (
+    "tests/ledger/market",
+    "tests/ledger/elections",
+    *(
+        f"tests/ledger/test_{name}.py"
+        for name in ("capacity", "native_rules", "operations", "rewards", "rules_in_force", "seat_rules", "transition")
+    ),
+    "--ignore=tests/ledger/market/walk",
+    "--ignore-glob=*_walk.py",
+    "--ignore-glob=*busy*",
+    "-m",
+    "not slow and not reference_core",
+)
+"""The release's tests whose blocks are candidates. ``scenarios.py`` has shorter walks."""
+
+
+def run(program: Path, *arguments: object, check: bool = True, **variables: str) -> None:
+    """Run Python under a release."""
+    environment = {**os.environ, **environment_of(program), "PYTHONHASHSEED": "0", **variables}
+    environment["PYTHONPATH"] += os.pathsep + str(HERE)
+    subprocess.run([sys.executable, *map(str, arguments)], cwd=program, env=environment, check=check)
+
+
+def log_blocks(program: Path, log: Path, *arguments: object, check: bool = True) -> Path:
+    plugins = ("-p", "block_log", "-p", "no:xdist", "-p", "no:cacheprovider")
+    only_the_release = ("-c", "pyproject.toml", "--confcutdir", program / "tests")
+    pytest = ("-m", "pytest", "-q", "--tb=line", *plugins, *only_the_release)
+    run(program, *pytest, *arguments, check=check, RECORDER_LOG=str(log))
+    return log
+
+
+def record_chains(program: Path, folder: Path, cases: Path | None) -> None:
+    with tempfile.TemporaryDirectory() as scratch:
+        logs = [
+            log_blocks(program, Path(scratch, "scenarios.log"), "--noconftest", HERE / "scenarios.py"),
+            log_blocks(program, Path(scratch, "stories.log"), *STORIES, check=False),
+        ]
+        if cases is not None:
+            logs.append(log_blocks(program, Path(scratch, "cases.log"), "--noconftest", cases.resolve(), check=False))
+        run(program, HERE / "choose.py", folder, *logs)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        "python -m tests.released.recorder", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("commit")
+    parser.add_argument("--only", choices=("chains", "samples"))
+    parser.add_argument("--cases", type=Path, help="more pytest files; their chains are kept whole, even if they fail")
+    options = parser.parse_args()
+    program, folder = program_of(options.commit), RECORDED / options.commit
+    folder.mkdir(parents=True, exist_ok=True)
+    if options.only != "samples":
+        record_chains(program, folder, options.cases)
+    if options.only != "chains":
+        run(program, HERE / "samples.py", folder / "samples.tar.xz")
+
+
+if __name__ == "__main__":
+    main()
