@@ -1,0 +1,181 @@
+"""Write a sample of everything that users store: ``python samples.py FILE.tar.xz``, under a release.
+
+    cluster/      one validator with its index, a named cluster snapshot, the message inbox and the exceptions list
+    pruned/       the same network with a pruned store and its anchor snapshot
+    alpha/        an institution that founded a network; with its founding files and its backup
+    facts.json    identifiers and roots, as the release reported them
+
+Drafts, an outbox, key files, proofs, exports and a token lie beside them. All keys are for tests only. The samples
+hold real times and fresh keys, so no two runs give the same bytes.
+"""
+
+# These are the module paths of the release: do not update them when modules move.
+# isort: skip_file
+
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import tarfile
+import tempfile
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import trio
+from typer.testing import CliRunner
+
+from p2pledger import sync
+from p2pledger.api.drafts import Draft
+from p2pledger.api.outbox import Kept, Outbox, digest_of
+from p2pledger.cli.app import app
+from p2pledger.cluster.keyfiles import KeyFile, development_keypair
+from p2pledger.network.addressbook import AddressBook, Endpoint
+from p2pledger.server.config import load_config, write_config
+from p2pledger.signers.external import ExternalSigner
+
+BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
+PASSPHRASE = "correct horse battery staple"
+LEFT_OUT = ("*.log", "lock", "*-shm", "timings.bin")
+
+
+def run(words, directory="cluster", code=0):
+    done = CliRunner().invoke(app, [*words.split(), "--json"], env={"P2PLEDGER_DIRECTORY": directory})
+    assert done.exit_code == code, (words, done.output, done.exception)
+    return json.loads(done.stdout)
+
+
+def snapshot_often(node):
+    write_config(replace(load_config(Path(node)), snapshot_every=5))
+
+
+def write_keys(facts):
+    keypair = development_keypair(1, "member", "alice")
+    KeyFile("alice", keypair).save("plain.json")
+    KeyFile("alice", keypair).save("encrypted.json", PASSPHRASE)
+    command = ["python", "-m", "p2pledger.signers.example", "plain.json"]
+    KeyFile("alice", ExternalSigner(command, keypair.public_key, directory=Path())).save("external.json")
+    values = json.loads(Path("external.json").read_text())
+    values["signer"]["directory"] = "."  # The file has to work wherever it is unpacked.
+    Path("external.json").write_text(json.dumps(values, indent=2))
+    facts |= {"public_key": keypair.public_key.hex(), "passphrase": PASSPHRASE}
+
+
+def write_address_book():
+    book = AddressBook(bytes(32))
+    book.hear(Endpoint.of("127.0.0.2", 7400), Endpoint.of("127.0.0.1", 7400), 1_000)
+    book.met(Endpoint.of("127.0.0.3", 7401), bytes(range(32)), 2_000)
+    Path("addresses.bin").write_bytes(book.encode())
+
+
+def write_drafts(facts):
+    """``trade.draft`` has format 1 and one of two signatures. ``agree.draft`` has format 2: it signs a posted draft."""
+    run(f"tx trade broker-3 broker-4 {BOND} 11 {CASH} 1100 --draft trade.draft")
+    run("draft sign trade.draft broker-3")
+    run(f"tx trade broker-5 broker-6 {BOND} 13 {CASH} 1300 --draft posted.draft")
+    facts["posted"] = run("draft post posted.draft --by broker-5 --unsigned --deadline 8h")["id"]
+    run(f"draft sign {facts['posted']} broker-6 --draft agree.draft")
+    Path("posted.draft").unlink()
+
+
+def write_outbox(facts):
+    """``T-1`` is final. ``T-2`` was signed and kept, but never sent."""
+    with sync.connect("cluster", outbox="broker.outbox") as ledger:
+        settled = ledger.transfer("broker-7", "broker-8", BOND, 17, once="T-1").check()
+    run(f"tx transfer broker-7 broker-8 {BOND} 19 --draft unsent.draft")
+    run("draft sign unsent.draft broker-7")
+    draft, outbox = Draft.load("unsent.draft"), Outbox(Path("broker.outbox"))
+    trio.run(outbox.keep, [Kept(draft.id, draft.signed, "T-2", digest_of(draft.transaction.operations))])
+    outbox.close()
+    Path("unsent.draft").unlink()
+    facts["outbox"] = {"T-1": settled.id.hex(), "T-2": draft.id.hex(), "height": settled.height}
+
+
+def write_cluster(facts):
+    run("cluster up --detach --no-explorer -n 1 --seed 7 --index")
+    try:
+        facts["trade"] = run(f"tx trade broker-1 broker-2 {BOND} 50 {CASH} 5012.50")
+        run("cluster snapshot traded")
+        CliRunner().invoke(app, ["message", "example", "--out", "sell.xml"])
+        run("message in sell.xml --as broker-1")
+        Path("broken.xml").write_text("<Document>cut off")
+        run("message in broken.xml --as broker-1", code=1)
+        write_drafts(facts)
+        write_outbox(facts)
+        run("audit check", code=1)
+        run("audit acknowledge --rule free-delivery --by auditor --note gift")
+        run(f"audit trail {BOND.partition('@')[0]} --proof bond.trail")
+        run(f"export register --asset {BOND} --proofs --out register")
+        run("export ledger --out ledger")
+        facts["light"] = run(f"light holding broker-2 {BOND} --state light.state")
+        run("validators propose seats.json --weight CCDC=2")
+        run("validators approve seats.json CCDC")
+        facts["token"] = {**run("web token --as broker-1"), "made_ms": time.time_ns() // 10**6}
+    finally:
+        run("cluster down")
+    [facts["cluster"]] = run("verify")["nodes"]
+
+    shutil.copytree("cluster", "pruned", ignore=shutil.ignore_patterns("index", "messages", "snapshots", "audit-*"))
+    write_config(replace(load_config(Path("pruned/nodes/CCDC")), snapshot_every=5, index=False))
+    run("cluster up --detach --no-explorer", "pruned")
+    try:
+        for _ in range(8):
+            run(f"tx transfer broker-1 broker-2 {BOND} 1", "pruned")
+    finally:
+        run("cluster down", "pruned")
+    run("storage prune CCDC --keep 1", "pruned")
+    [facts["pruned"]] = run("verify", "pruned")["nodes"]
+    assert facts["pruned"]["first_height"] > 1
+
+
+def write_institution(facts):
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        address = f"127.0.0.1:{probe.getsockname()[1]}"
+    run(f"node init Alpha --address {address} --region frankfurt --role depository --register CSD", "alpha")
+    run("genesis draft founding.toml alpha/card.toml --name bonds --set epoch_blocks=100")
+    run("genesis sign founding.toml", "alpha")
+    run("genesis assemble founding.toml Alpha.signature --out network.json")
+    run("node join network.json", "alpha")
+    snapshot_often("alpha/nodes/Alpha")
+    with subprocess.Popen([sys.executable, "-m", "p2pledger", "node", "run", "-d", "alpha"]) as node:
+        try:
+            run("node status --wait 120", "alpha")
+            asset = "--asset DE0005140008@CSD"
+            run(f"market define {asset} --kind security --decimals 0 --issuer Alpha --name Bond", "alpha")
+            for _ in range(5):
+                run(f"market issue {asset} --target Alpha --amount 100", "alpha")
+        finally:
+            node.terminate()
+    run("node backup alpha.backup", "alpha")
+    [facts["alpha"]] = run("verify", "alpha")["nodes"]
+
+
+def anonymous(entry):
+    if any(Path(entry.name).match(pattern) for pattern in LEFT_OUT):
+        return None
+    entry.uid = entry.gid = entry.mtime = 0
+    entry.uname = entry.gname = ""
+    return entry
+
+
+def main(target):
+    with tempfile.TemporaryDirectory() as scratch:
+        os.chdir(scratch)
+        facts = {}
+        write_keys(facts)
+        write_address_book()
+        write_cluster(facts)
+        write_institution(facts)
+        for state in Path().glob("*/cluster.json"):
+            state.write_text(state.read_text().replace(f"{Path.cwd()}/", ""))
+        Path("facts.json").write_text(json.dumps(facts, indent=2))
+        with tarfile.open(target, "w:xz") as archive:
+            for path in sorted(Path().iterdir()):
+                archive.add(path, filter=anonymous)
+    print(f"{target.name}: {target.stat().st_size:,} bytes")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]).resolve())

@@ -1,0 +1,177 @@
+"""Everything that users of a release have stored still opens. ``recorder/samples.py`` describes the samples."""
+
+import json
+import subprocess
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.api.drafts import Draft
+from p2pledger.api.outbox import Outbox
+from p2pledger.cluster.consortium import load_genesis
+from p2pledger.cluster.keyfiles import KeyFile
+from p2pledger.cluster.proposal import Proposal
+from p2pledger.iso20022.inbox import Inbox
+from p2pledger.network.addressbook import AddressBook
+from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.primitives.keys import verify
+from p2pledger.server.contacts import Contacts
+from p2pledger.web.tokens import read_token
+from tests.released.history import RECORDED
+from tests.released.surface import answer_faults
+
+BOND = "CND100000017@CSDC"
+OPENING_BONDS = 1_000_000
+
+
+@pytest.fixture(params=sorted(RECORDED.glob("*/samples.tar.xz")), ids=lambda path: path.parent.name)
+def facts(request, tmp_path, monkeypatch):
+    """Unpack the samples of a release into the working directory; return what the release reported about them."""
+    subprocess.run(["tar", "-xJf", request.param, "--no-same-owner", "-C", tmp_path], check=True)
+    monkeypatch.chdir(tmp_path)
+    return json.loads(Path("facts.json").read_text(encoding="utf-8"))
+
+
+@pytest.fixture
+def run(p2pledger):
+    def run(words, directory="cluster", code=0):
+        done = p2pledger(*words.split(), "--json", P2PLEDGER_DIRECTORY=directory)
+        assert done.code == code, done
+        return done.values
+
+    return run
+
+
+@pytest.fixture
+def start(run):
+    """Start a stored cluster, which runs until the test ends."""
+    started = []
+
+    def start(directory):
+        started.append(directory)
+        run("cluster up --detach --no-explorer", directory)
+
+    yield start
+    for directory in started:
+        run("cluster down", directory)
+
+
+def bonds(run, who, directory="cluster", options=""):
+    """Return how many bonds a broker has gained since the opening."""
+    lines = run(f"holdings {who} {options}", directory)["holdings"]
+    return next(line["free"] for line in lines if line["asset"] == BOND) - OPENING_BONDS
+
+
+@pytest.mark.parametrize("directory", ["cluster", "pruned", "alpha"])
+def test_a_store_replays_to_its_root(facts, run, directory):
+    assert not list(answer_faults([facts[directory]], run("verify", directory)["nodes"]))
+
+
+def test_a_backup_is_restored(facts, run):
+    run("node restore alpha.backup --member-key alpha/keys/Alpha.json", "restored")
+    assert not list(answer_faults([facts["alpha"]], run("verify", "restored")["nodes"]))
+
+
+def test_the_founding_files_give_the_same_network(facts, run):
+    run("genesis assemble founding.toml Alpha.signature --out again.json")
+    run("genesis draft again.toml alpha/card.toml --name bonds")
+    assert "frankfurt" in Path("again.toml").read_text(encoding="utf-8")
+    for name in ("network", "again"):
+        run(f"node init Client-{name} --kind client", name)
+        run(f"node join {name}.json", name)
+        assert Path(name, "genesis.bin").read_bytes() == Path("alpha/genesis.bin").read_bytes()
+
+
+def test_key_files_sign(facts):
+    public_key = bytes.fromhex(facts["public_key"])
+    for name in ("plain.json", "encrypted.json"):
+        file = KeyFile.load(name, facts["passphrase"])
+        assert file.name == "alice"
+        assert verify(public_key, file.keypair.sign(b"a message"), b"a message")
+    with pytest.raises(BadConfiguration, match="cannot be decrypted"):
+        KeyFile.load("encrypted.json", "another passphrase").keypair.sign(b"a message")
+    signer = KeyFile.load("external.json").keypair
+    assert (signer.public_key, signer.command[-1]) == (public_key, "plain.json")
+
+
+def test_drafts_of_both_formats_keep_their_content_and_bytes(facts):
+    trade, agreement = Draft.load("trade.draft"), Draft.load("agree.draft")
+    assert [operation.amount for operation in trade.transaction.operations] == [11, 110_000]
+    assert (len(trade.signatures), len(trade.missing), trade.posted) == (1, 1, ())
+    assert [posted.id.hex() for posted in agreement.posted] == [facts["posted"]]
+    assert "130,000" in agreement.text()
+    assert trade.encode() == Path("trade.draft").read_bytes()
+    assert agreement.encode() == Path("agree.draft").read_bytes()
+
+
+def test_an_outbox_has_its_outcome_and_its_unsent_transaction(facts):
+    with closing(Outbox(Path("broker.outbox"))) as outbox:
+        settled, unsent = outbox.named("T-1"), outbox.named("T-2")
+        assert (settled.id.hex(), settled.outcome.height) == (facts["outbox"]["T-1"], facts["outbox"]["height"])
+        assert (unsent.id.hex(), unsent.outcome) == (facts["outbox"]["T-2"], None)
+        assert list(outbox.transactions) == [unsent.id]
+
+
+def test_the_inbox_has_its_messages(facts):
+    with closing(Inbox(Path("cluster"), load_genesis(Path("cluster")).network_id)) as inbox:
+        [broken] = inbox.messages()
+        assert (broken.number, broken.sender, broken.status) == (2, "broker-1", "open")
+        entered = inbox.receive(Path("sell.xml").read_bytes(), "again.xml", "broker-1")
+        assert (entered.number, entered.tx_id, entered.status) == (1, "SELL-1", "entered")
+
+
+def test_the_exceptions_list_has_its_acknowledgement(facts, run):
+    [found] = run("audit exceptions --all --rule free-delivery")["exceptions"]
+    assert found["status"] == "acknowledged"
+    assert [(each["by"], each["note"]) for each in found["acknowledgements"]] == [("auditor", "gift")]
+
+
+def test_an_audit_trail_and_exports_are_verified(facts, run):
+    assert facts["trade"]["id"] in json.dumps(run("audit verify bond.trail"))
+    for folder in ("register", "ledger"):
+        assert run(f"verify --export {folder}")["ok"]
+
+
+def test_a_token_a_proposal_contacts_and_an_address_book_are_read(facts):
+    network_id, kept = load_genesis(Path("cluster")).network_id, facts["token"]
+    token = read_token(kept["token"], network_id=network_id, node="CCDC", now_ms=kept["made_ms"])
+    assert (token.name, token.until_ms) == ("broker-1", kept["until_ms"])
+    proposal = Proposal.load(Path("seats.json"))
+    assert ([(seat.name, seat.weight) for seat in proposal.seats], len(proposal.approvals)) == ([("CCDC", 2)], 1)
+    [contact] = Contacts.load(Path("alpha/nodes/Alpha")).by_key.values()
+    assert (contact.name, contact.region) == ("Alpha", "frankfurt")
+    book = AddressBook.decode(Path("addresses.bin").read_bytes())
+    assert (sorted(map(str, book)), book.tried_count) == (["127.0.0.2:7400", "127.0.0.3:7401"], 1)
+
+
+@pytest.mark.slow
+def test_a_pruned_node_starts_from_its_snapshot_and_settles(facts, run, start):
+    start("pruned")
+    assert bonds(run, "broker-2", "pruned") == 58
+    assert run(f"tx transfer broker-1 broker-2 {BOND} 2", "pruned")["height"] > facts["pruned"]["height"]
+    assert bonds(run, "broker-2", "pruned") == 60
+
+
+@pytest.mark.slow
+def test_unfinished_work_is_finished_on_the_stored_cluster(facts, run, start):
+    start("cluster")
+    traded = facts["trade"]["height"]
+    assert [bonds(run, "broker-2", options=f"--at {height}") for height in (traded - 1, traded)] == [0, 50]
+    assert run(f"light holding broker-2 {BOND} --state light.state")["free"] == facts["light"]["free"]
+    run("message in sell.xml --as broker-1")
+    assert len(run("instruction list")["lines"]) == 1
+
+    run("draft sign trade.draft broker-4")
+    run("draft send trade.draft")
+    assert bonds(run, "broker-4") == 11
+
+    with sync.connect("cluster", outbox="broker.outbox") as ledger:
+        for name, amount in (("T-1", 17), ("T-2", 19)):
+            outcome = ledger.transfer("broker-7", "broker-8", BOND, amount, once=name).check()
+            assert outcome.id.hex() == facts["outbox"][name]
+    assert bonds(run, "broker-8") == 17 + 19
+
+    run("cluster restore traded")
+    assert (bonds(run, "broker-2"), bonds(run, "broker-8")) == (50, 0)
