@@ -10,7 +10,9 @@ from pathlib import Path
 import pytest
 
 REPOSITORY = Path(__file__).resolve().parent.parent.parent
-RELEASED = ("8b1b3a8",)
+NEWEST_RULES_OF = {"8b1b3a8": 1, "e67925b": 4}
+"""Release -> the rules version with which its networks begin."""
+RELEASED = tuple(NEWEST_RULES_OF)
 """Commits whose users are promised that their programs and their data go on."""
 RECORDED = REPOSITORY / "tests" / "released" / "recorded"
 """One folder for each release that ``tests.released.recorder`` has recorded."""
@@ -48,7 +50,7 @@ def program_of(commit: str) -> Path:
                     check=True,
                 )
                 source.rename(kept)
-    return kept
+    return kept.resolve()
 
 
 def environment_of(program: Path) -> dict[str, str]:

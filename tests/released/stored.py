@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 
-def unpacked(release: Path, engine: str, folder: Path) -> Path:
+def unpacked(release: Path, name: str, folder: Path, archive: str = "clusters.tar.gz") -> Path:
     """The directory of one of them, below ``folder``. ``release``: the folder of what the version left."""
-    subprocess.run(["tar", "-xzf", release / "clusters.tar.gz", "--no-same-owner", "-C", folder, engine], check=True)
-    return folder / engine
+    subprocess.run(["tar", "-xzf", release / archive, "--no-same-owner", "-C", folder, name], check=True)
+    return folder / name

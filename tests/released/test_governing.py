@@ -1,4 +1,4 @@
-"""A cluster that an earlier version stored gets the newest rules, and is governed by vote from then on."""
+"""A cluster that an earlier version stored is governed by vote. One under rules version 1 gets the newest first."""
 
 import pytest
 import trio
@@ -6,9 +6,9 @@ import trio
 from p2pledger.cluster.consortium import load_genesis
 from p2pledger.cluster.local import Cluster
 from p2pledger.load.chain import wait_agreement
-from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.server.rules_file import RulesProposal
-from tests.released.history import RELEASED
+from tests.released.history import NEWEST_RULES_OF, RELEASED
 from tests.released.stored import unpacked
 
 QUORUM = ("CCDC", "CSDC", "VENUE-A")
@@ -33,14 +33,14 @@ async def test_a_stored_cluster_is_governed(commit, shared_data, tmp_path, p2ple
 
     async with Cluster(directory=directory) as cluster:
         held = (await run("holdings", "broker-1"))["holdings"]
-        assert "not_in_force" in str(await run("proposal", "make", proposal, "--by", "CCDC", fails=True))
-        assert (await run("rulebook"))["rules"]["network"]["rules_version"] == {"value": 1}
-
-        # `rules propose` would name the epoch after the next one: a thousand more empty blocks.
-        RulesProposal(genesis.network_id, NEWEST_RULES, 1).save(rules)
-        for validator in QUORUM:
-            await run("rules", "approve", rules, validator)
-        await wait_agreement(cluster, 600, (await run("rules", "submit", rules))["from_height"])
+        assert (await run("rulebook"))["rules"]["network"]["rules_version"] == {"value": NEWEST_RULES_OF[commit]}
+        if NEWEST_RULES_OF[commit] == FIRST_RULES:
+            assert "not_in_force" in str(await run("proposal", "make", proposal, "--by", "CCDC", fails=True))
+            # `rules propose` would name the epoch after the next one: a thousand more empty blocks.
+            RulesProposal(genesis.network_id, NEWEST_RULES, 1).save(rules)
+            for validator in QUORUM:
+                await run("rules", "approve", rules, validator)
+            await wait_agreement(cluster, 600, (await run("rules", "submit", rules))["from_height"])
 
         await run("proposal", "make", proposal, "--by", "CCDC")
         for member in QUORUM:

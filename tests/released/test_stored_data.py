@@ -1,7 +1,8 @@
 """What an earlier version stored opens: its clusters say what they said, and settle on; its proofs still prove.
 
 A folder of the public data holds what a release left behind: ``clusters.tar.gz``, three networks as ``cluster down``
-left them; ``expected/``, what commands answered before; a certificate and the proof of a holding.
+left them; ``expected/``, what commands answered before; a certificate and the proof of a holding. From e67925b
+on, ``markets.tar.gz`` holds a network for each large feature, with the output of ``verify``.
 """
 
 import json
@@ -88,3 +89,28 @@ def test_stored_proofs_still_prove(release: Path, p2pledger: Command, tmp_path: 
     proof = p2pledger("proof", "verify", release / "bond.proof", "--amount", 999_950, *place)
     assert (proof.code, proof.values["ok"], proof.values["free"]) == (0, True, 999_950)
     assert p2pledger("proof", "verify", release / "bond.proof", "--amount", 999_951, *place).code == 1
+
+
+@pytest.mark.parametrize("engine", ["simplex", "dpos", "pow"])
+def test_a_stored_cluster_replays(engine: str, release: Path, tmp_path: Path, p2pledger: Command) -> None:
+    """``verify`` executes every block, and compares the roots with those in the next header."""
+    verified = p2pledger("verify", "--json", "--directory", unpacked(release, engine, tmp_path)).values
+    assert [(node["verdict"], node["executed_from"]) for node in verified["nodes"]] == [("sound", 1)] * 4
+    assert all(node["transactions"] for node in verified["nodes"])
+    if engine == "simplex":
+        [kept] = (told for command, told in kept_answers(release, engine) if command == ("positions", "broker-1"))
+        assert {(node["height"], node["state_root"]) for node in verified["nodes"]} == {
+            (kept["height"], kept["state_root"])
+        }
+
+
+@pytest.mark.parametrize("market", ["governance", "repo", "contracts", "netting", "credit", "fails"])
+@pytest.mark.parametrize("commit", RELEASED[1:])
+def test_a_stored_market_replays_to_its_roots(
+    commit: str, market: str, shared_data: Path, tmp_path: Path, p2pledger: Command
+) -> None:
+    directory = unpacked(shared_data / "released" / commit, market, tmp_path, "markets.tar.gz")
+    kept = json.loads((directory / "verified.json").read_text(encoding="utf-8"))
+    verified = p2pledger("verify", "--json", "--directory", directory)
+    assert (verified.code, kept["ok"]) == (0, True)
+    assert not list(answer_faults(kept["nodes"], verified.values["nodes"], market))

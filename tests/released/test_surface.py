@@ -16,8 +16,9 @@ from typing import Any
 import pytest
 import typer
 
+from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.released import surface
-from tests.released.history import RELEASED, REPOSITORY, source_of
+from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, source_of
 
 
 @pytest.mark.parametrize("commit", RELEASED)
@@ -27,6 +28,7 @@ def test_what_the_record_of_a_release_lists_is_there(commit: str, shared_data: P
     assert not found, "\n" + "\n".join(found)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASED)
 def test_what_a_release_says_of_itself_is_true_here(commit: str, tmp_path: Path) -> None:
     source = source_of(commit, tmp_path / commit)
@@ -38,7 +40,10 @@ def test_what_a_release_says_of_itself_is_true_here(commit: str, tmp_path: Path)
         stdout=subprocess.PIPE,
         check=True,
     )
-    found = list(surface.faults(json.loads(told.stdout)))
+    # These defaults mean "the newest rules version", whichever that is.
+    newest = f"was {NEWEST_RULES_OF[commit]} where it is left out, and is {NEWEST_RULES}"
+    moving = (f"Consortium.make(): rules {newest}", f"check_transactions(): rules_version {newest}")
+    found = [fault for fault in surface.faults(json.loads(told.stdout)) if not fault.endswith(moving)]
     assert not found, "\n" + "\n".join(found)
 
 

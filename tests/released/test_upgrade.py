@@ -5,7 +5,7 @@ after the other is stopped and started again as today's program, on the data tha
 one goes back once. So for most of the time both versions vote on the same blocks. At the end every node is asked for
 every trade that a client was told is final, and the books are counted again by code that the ledger does not share.
 
-Then a quorum puts the next version of the rules into force, and the operation that it brings is used.
+Then a quorum puts the newest rules version into force, and an operation is executed under it.
 """
 
 import subprocess
@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 import trio
+from p2pledger.load.readings import holdings_of, look_up, open_world, supply_of
 
 from p2pledger.api.client import Client
 from p2pledger.cluster.consortium import BANK, load_node_key, node_directory, validator_names
@@ -27,13 +28,12 @@ from p2pledger.load.books import Books
 from p2pledger.load.chain import wait_agreement
 from p2pledger.load.generator import Load, Outcome
 from p2pledger.load.orders import Order, OrderDesk
-from p2pledger.load.readings import holdings_of, look_up, open_world, supply_of
 from p2pledger.load.trades import generated_trades, generated_world
-from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.server.config import SNAPSHOTS_FOLDER, load_config, write_config
 from p2pledger.server.rules_file import RulesProposal
-from tests.released.history import RELEASED, REPOSITORY, environment_of, program_of
+from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, environment_of, program_of
 
 SEED = 7
 BROKERS = tuple(f"broker-{number + 1}" for number in range(8))
@@ -172,21 +172,27 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
             assert programs() == runs
         await market.settle(TRADES_A_STEP)
 
-        await activate_rules(cluster)
+        await activate_rules(cluster, NEWEST_RULES_OF[commit])
         await market.settle(TRADES_A_STEP)
         await use_what_is_new(cluster)
 
         await check(market)
 
 
-async def activate_rules(cluster: Cluster) -> None:
-    """A quorum signs for the next rules version, and each node reads that in its directory, without a restart."""
+async def activate_rules(cluster: Cluster, present: int) -> None:
+    """A quorum signs for the newest rules. That is a transaction; under version 1, a file that running nodes read."""
     async with cluster.connect() as client:
-        epoch = (await client.status()).final_height // EPOCH_BLOCKS + 2
+        assert await rules_of(client) == present
+        epoch = ((await client.status()).final_height + 10) // EPOCH_BLOCKS + 2
+    if present == NEWEST_RULES:
+        return
     proposal = RulesProposal(cluster.genesis.network_id, NEWEST_RULES, epoch)
     for seat in cluster.genesis.validators[:3]:
         proposal = proposal.approved_by(load_node_key(cluster.directory, seat))
-    assert lay_out(proposal, cluster.directory) == sorted(cluster.nodes)
+    if present == FIRST_RULES:
+        assert lay_out(proposal, cluster.directory) == sorted(cluster.nodes)
+    else:
+        await transact(cluster, proposal.operation())
     # Blocks are made until the epoch is there, although nobody trades.
     await wait_agreement(cluster, PATIENCE_S, epoch * EPOCH_BLOCKS + 1)
     for node in cluster.nodes:
@@ -200,17 +206,22 @@ async def rules_of(client: Client) -> int:
     return Block.decode(answer.block).header.protocol_version
 
 
-async def use_what_is_new(cluster: Cluster) -> None:
-    """The operation that the version brought: it succeeds, and every node has its row."""
+async def transact(cluster: Cluster, operation: ActivateRules) -> int:
+    """Execute an operation that must succeed, and return its height."""
     people = cluster.consortium
-    keys = [load_node_key(cluster.directory, seat) for seat in cluster.genesis.validators]
-    operation = ActivateRules.approved(cluster.genesis.network_id, NEWEST_RULES + 1, 1_000_000, keys)
     async with cluster.connect(BROKERS[0]) as client:
         outcome = await client.transact([operation], people.account(BROKERS[0]), [people.keypair(BROKERS[0])])
-    await wait_agreement(cluster, PATIENCE_S, outcome.height)
+    return outcome.check().height
+
+
+async def use_what_is_new(cluster: Cluster) -> None:
+    """An operation that version 1 lacks: it succeeds, and every node has its row."""
+    keys = [load_node_key(cluster.directory, seat) for seat in cluster.genesis.validators]
+    operation = ActivateRules.approved(cluster.genesis.network_id, NEWEST_RULES + 1, 1_000_000, keys)
+    await wait_agreement(cluster, PATIENCE_S, await transact(cluster, operation))
     for node in cluster.nodes:
         async with cluster.connect(node=node) as client:
-            [(version, _)] = (await client.rows(Table.RULES)).lines
+            *_, (version, _) = (await client.rows(Table.RULES)).lines
             assert int.from_bytes(version, "big") == NEWEST_RULES + 1
 
 
