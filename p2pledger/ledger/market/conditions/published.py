@@ -58,6 +58,8 @@ class Published(Observed):
         assert self.books is not None, "nothing is told without books"
         day = moment // DAY
         for publisher in self.publishers:
+            if not isinstance(code, str):  # Rules version 4 admits terms that need a value and do not name it.
+                raise InvalidInput(f"{term} is missing", code="not_observed")
             begin, after = PublishedValue.prefix(publisher, _digest(code)), published_key(publisher, code, day + 1)
             row = next((row for _, row in self.books.rows(PublishedValue, begin, after)), None)
             if row is not None and row.day + self.greatest_age >= day:
