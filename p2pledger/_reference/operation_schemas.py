@@ -679,6 +679,23 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("number", 0, 100000),
             ("number", 0, 4294967295),
         )),
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 3),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("text", 0, 16),
+            ("number", 0, 2),
+            ("number", 0, 20000000000),
+            ("number", 0, 100000),
+            ("number", 0, 100000),
+            ("number", 0, 4294967295),
+        )),
     ),
     86: (  # withdraw_action
         (4, 0, (

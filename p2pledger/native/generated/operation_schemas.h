@@ -801,7 +801,24 @@ static const struct field FIELDS_85_0[] = {
     {FIELD_NUMBER, 0, 0, 100000},
     {FIELD_NUMBER, 0, 0, 4294967295u},
 };
-static const struct schema SCHEMAS_85[] = {{FIELDS_85_0, 4, 15, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_85_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 2},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 100000},
+    {FIELD_NUMBER, 0, 0, 100000},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+};
+static const struct schema SCHEMAS_85[] = {{FIELDS_85_0, 4, 15, 0}, {FIELDS_85_1, 5, 15, 0}, {NULL, 0, 0, 0}};
 
 /* withdraw_action */
 static const struct field FIELDS_86_0[] = {

@@ -37,6 +37,10 @@ class Gate(Enum):
     FREE_VALIDATOR_REPORTS = 4, "A validator pays no fee for a lone latency attestation or report of equivocation."
 
     CONTRACTS_KEEP_THEIR_RULES = 5, "A contract or serviced bond records its rules version and keeps that schedule."
+    CONTRACT_TERMS_APPLY = 5, "Each term of a new contract is applied, descriptive or refused by name, never ignored."
+    CONTRACT_ROLL_DAY = 5, "The schedule of a new contract keeps its day of the month after a shorter month."
+    CONTRACT_AMOUNTS_FIT = 5, "Terms with a payment above 2^64 - 1 smallest units are refused instead of clipped."
+    AMORTISING_BONDS = 5, "A serviced bond may repay its principal in instalments."
     CLAIMS_NEVER_LAPSE = 5, "A market claim is owed until it is paid, whatever the seller held or received."
     UNFUNDED_INCOME_IS_OWED = 5, "Underfunded income is paid pro rata after a grace period, and the rest stays owed."
 

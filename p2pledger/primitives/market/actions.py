@@ -11,6 +11,7 @@ from typing import Annotated, ClassVar, Final
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
+from p2pledger.primitives.schema.fields import added_in
 from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.text.rates import NO_RATE
 
@@ -25,6 +26,7 @@ __all__ = [
 ]
 
 
+@added_in(5, "AMORTISATION")
 class ActionKind(IntEnum):
     """What is paid. The numbers stand in operations and in rows, and never change their meaning."""
 
@@ -34,6 +36,8 @@ class ActionKind(IntEnum):
     """in money, on a share"""
     REDEMPTION = 2
     """of a bond, whose units cease to be"""
+    AMORTISATION = 3
+    """of a part of a bond's principal; the units remain"""
 
 
 class Rounding(IntEnum):
@@ -112,7 +116,7 @@ class ServiceBond(Operation):
     """Lets the ledger announce and pay all coupons of a bond, and redeem it. Signed by the issuer and the asset's
     depository.
 
-    The terms are those of a PAM, and say what a holder of ``per`` of the asset gets.
+    The terms are those of a loan (PAM, or an amortising type), and say what a holder of ``per`` of the asset gets.
     """
 
     code: ClassVar[int] = 94

@@ -271,7 +271,7 @@ def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> b
     terms, is_over = row.terms, row.is_recorded_by(time_ms)
     if terms.kind is ActionKind.REDEMPTION:  # The units themselves carry the claim.
         return False
-    if terms.kind is ActionKind.INTEREST:
+    if terms.kind in (ActionKind.INTEREST, ActionKind.AMORTISATION):
         return is_over and due_day <= terms.record_day
     is_without = made_day >= terms.first_ex_day
     return not is_without if is_over else is_without and time_ms >= row.ex_ms
@@ -285,7 +285,7 @@ def set_claim_days(books: Books, asset: bytes) -> None:
         terms, is_over = row.terms, row.status is not ActionStatus.ANNOUNCED
         if terms.kind is ActionKind.REDEMPTION:
             continue
-        if terms.kind is ActionKind.INTEREST:
+        if terms.kind in (ActionKind.INTEREST, ActionKind.AMORTISATION):
             if is_over:
                 days = replace(days, due_before=max(days.due_before, terms.record_day + 1))
         elif is_over:
