@@ -144,6 +144,9 @@ class Due(NamedTuple):
 Do: TypeAlias = Callable[["Contract", State, Due], int]
 """Does an event: changes the state, and returns what it pays to the side that lends."""
 
+Select: TypeAlias = Callable[[list[Due]], list[Due]]
+"""Rearranges an agenda that has all events of the terms, also those up to the status date (``progress.py``)."""
+
 
 class Planned(NamedTuple):
     """Moments at which the same thing happens. None is a moment that was not agreed, and so never comes."""
@@ -203,8 +206,8 @@ class Contract:
     """
 
     __slots__ = (
-        "_bought", "_until", "agenda", "family", "fee_rate", "has_base", "observed", "parts", "per_year",
-        "rules_version", "sign", "terms", "tick",
+        "_bought", "_until", "agenda", "family", "fee_rate", "has_base", "is_resumed", "observed", "parts",
+        "per_year", "rules_version", "sign", "terms", "tick",
     )  # fmt: skip
 
     def __init__(
@@ -216,8 +219,10 @@ class Contract:
         is_open: BusinessDays | None = None,
         parts: tuple[Contract, ...] = (),
         rules_version: int = NEWEST_RULES,
+        select: Select | None = None,
     ) -> None:
         self.terms = terms
+        self.is_resumed = select is not None
         self.rules_version = rules_version
         self.family = family
         self.observed = observed
@@ -239,6 +244,8 @@ class Contract:
         self.per_year = ONE * clock.per_year
         """What amount times rate times ticks is divided by."""
         self.agenda = self._planned(is_open or CALENDARS.get(terms.calendar))
+        if select is not None:
+            self.agenda = select(self.agenda)
         if terms.terminationDate is not None:
             del self.agenda[self._first("TD", len(self.agenda)) + 1 :]
         self._bought = 0 if terms.purchaseDate is None else self._first("PRD", 0)
@@ -259,7 +266,7 @@ class Contract:
         return self._until
 
     def _planned(self, is_open: BusinessDays | None) -> list[Due]:
-        terms, status, until = self.terms, self.terms.statusDate, self._until
+        terms, status, until = self.terms, -1 if self.is_resumed else self.terms.statusDate, self._until
         ranks = {do: (rank * SPACE, type_) for rank, (do, type_) in enumerate(self.family.events.items())}
         ranks[analysis] = (len(ranks) * SPACE, "AD")
         looked = Planned(analysis, [event.time for event in self.observed.events if event.type == "AD"])
@@ -303,6 +310,10 @@ class Contract:
             what = f"{len(agenda):,} events are more than {_MOST_EVENTS:,}"
             hint = "Agree on longer cycles or an earlier end, or look less far"
             raise InvalidInput(what, where=terms.contractID, hint=hint, code="bad_terms")
+        if convention != "NOS" and (self.is_resumed or self.has(Gate.EVENTS_HAPPEN_ONCE)):
+            # A holiday cannot move a payment before the exercise that fixes its amount.
+            fixed = {due.agreed for due in agenda if due.type == "XD"}
+            agenda = [due._replace(time=due.agreed) if due.time < due.agreed in fixed else due for due in agenda]
         agenda.sort(key=_PLACE)
         last = (0, 0)
         for place, found in enumerate(map(_PLACE, agenda)):

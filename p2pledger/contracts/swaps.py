@@ -174,7 +174,9 @@ def _legs(terms: Terms) -> tuple[Terms, ...]:
 def _swaps(contract: Contract) -> Iterator[Planned | Due]:
     first, second = (part.agenda for part in contract.parts)
     others = {_paid(due): due for due in second if due.type in _NETTED}
-    netted = others.keys() & map(_paid, first) if contract.terms.deliverySettlement == "S" else set()
+    # The calendar decides which events coincide, so a resumed swap keeps them apart. The ledger nets their payments.
+    is_netted = contract.terms.deliverySettlement == "S" and not contract.is_resumed
+    netted = others.keys() & map(_paid, first) if is_netted else set()
     for due in first:
         if _paid(due) in netted:
             yield _inside(due, both_legs, (due, others[_paid(due)]))

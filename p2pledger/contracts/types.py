@@ -8,7 +8,7 @@ from typing import Final
 from p2pledger.contracts import accounts, forwards, guarantees, loans, positions, swaps
 from p2pledger.contracts.checks import Fault, faults_of
 from p2pledger.contracts.observed import NOTHING, Observed
-from p2pledger.contracts.running import Contract, Family
+from p2pledger.contracts.running import Contract, Family, Select
 from p2pledger.contracts.schedules import BusinessDays
 from p2pledger.contracts.terms import Terms
 from p2pledger.primitives.chain.versions import NEWEST_RULES
@@ -44,6 +44,7 @@ def contract_of(
     until: int = 0,
     is_open: BusinessDays | None = None,
     rules_version: int = NEWEST_RULES,
+    select: Select | None = None,
 ) -> Contract:
     """The contract, with all that runs inside it. InvalidInput names the first term that is missing or contradicts.
 
@@ -54,8 +55,9 @@ def contract_of(
             what = f"{fault.term} {fault.what}"
             raise InvalidInput(what, where=terms.contractID or "", hint=fault.hint, code="bad_terms")
     family = FAMILIES[terms.contractType]
-    parts = tuple(contract_of(each, observed, until, is_open, rules_version) for each in family.parts(terms))
-    return Contract(terms, family, observed, until, is_open, parts, rules_version)
+    whole = None if select is None else list
+    parts = tuple(contract_of(each, observed, until, is_open, rules_version, whole) for each in family.parts(terms))
+    return Contract(terms, family, observed, until, is_open, parts, rules_version, select)
 
 
 def lint(terms: Terms, until: int = 0) -> list[Fault]:

@@ -41,6 +41,12 @@ class Gate(Enum):
     CONTRACT_ROLL_DAY = 5, "The schedule of a new contract keeps its day of the month after a shorter month."
     CONTRACT_AMOUNTS_FIT = 5, "Terms with a payment above 2^64 - 1 smallest units are refused instead of clipped."
     AMORTISING_BONDS = 5, "A serviced bond may repay its principal in instalments."
+    EVENTS_HAPPEN_ONCE = 5, "No calendar change repeats or skips an event of a contract or a serviced bond."
+    CONTRACT_DEBTS_SURVIVE = 5, "Debts that collateral does not cover outlive a contract or a repo as obligations."
+    CONTRACT_CLOCKS_FOLLOW_FAULT = 5, "Under a contract or repo, penalties and deadlines run only for a side at fault."
+    CALLED_BONDS_DELIVER_PROCEEDS = 5, "A contract delivers the redemption money in place of a redeemed bond."
+    COLLATERAL_MEETS_GUARDS = 5, "Collateral of a contract passes only if holder rules and quarantines allow it."
+    EXACT_CONTRACT_AMOUNTS = 5, "Amounts owed under contracts and repos are not clipped at 64 bits."
     CLAIMS_NEVER_LAPSE = 5, "A market claim is owed until it is paid, whatever the seller held or received."
     UNFUNDED_INCOME_IS_OWED = 5, "Underfunded income is paid pro rata after a grace period, and the rest stays owed."
 

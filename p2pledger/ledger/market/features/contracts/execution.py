@@ -41,8 +41,9 @@ from p2pledger.ledger.market.features.contracts.terms import (
     cost_of,
     end_of,
     next_ms,
+    recorded_progress,
     recorded_rules,
-    running,
+    resumed,
     unit_of,
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
@@ -51,6 +52,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -136,6 +138,13 @@ class ContractRow(PartRow):
     ended_ms: int = 0
     rules_version: Annotated[int, since(5)] = 0
     """The version under which it was agreed (``terms.running``)."""
+    progress: Annotated[bytes, since(5)] = b""
+    """Says with ``state`` which events have happened (``contracts/progress.py``)."""
+
+    def contract(self, books: Books, place: BlockContext) -> Contract:
+        """Return its terms and pending events under today's calendar. InvalidInput if they cannot be computed."""
+        state = State.decode(self.state)
+        return resumed(books, place, self.terms, state, self.progress, self.rules_version, self.exercised)
 
     def other(self, account: bytes) -> bytes:
         """The other side."""
@@ -205,6 +214,8 @@ def _put(books: Books, identifier: bytes, row: ContractRow) -> None:
 def begin(books: Books, agreed: AgreeContract, contract: Contract, place: BlockContext) -> None:
     """Writes a new contract, and puts its first moment into the queue."""
     row = ContractRow(agreed, contract.beginning().encode(), rules_version=recorded_rules(place))
+    if place.has(Gate.EVENTS_HAPPEN_ONCE):
+        row = replace(row, progress=recorded_progress(row.contract(books, place), State.decode(row.state)))
     for account in (agreed.by, agreed.other):
         books.put(ContractOf, ContractOf.key(account, agreed.id), ContractOf())
     _wait(books, place, agreed.id, row, contract)
@@ -259,7 +270,8 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
     mark, contract = books.mark(), None
     try:
         state = State.decode(row.state)
-        contract = running(books, row.terms, row.exercised, state.time, row.rules_version)
+        contract = row.contract(books, place)
+        row = replace(row, progress=recorded_progress(contract, state))
         time_ms = next_ms(books, contract, state)
         if not row.owed and (time_ms is None or time_ms > place.time_ms):  # The calendar has changed since.
             _wait(books, place, reference, row, contract)
@@ -313,6 +325,7 @@ def _reckoned(books: Books, row: ContractRow, contract: Contract, state: State, 
             owed.append(Owed(asset, payer, min(abs(amount), U64_MAX)))
         rests.append(Rest(asset, rest))
     owed_at = max(state.time, calendar_of(books, contract.terms).day_of(asked_ms) * DAY)
+    row = replace(row, progress=recorded_progress(contract, state))
     return replace(row, state=state.encode(), owed=tuple(owed), owed_at=owed_at, rests=tuple(rests))
 
 

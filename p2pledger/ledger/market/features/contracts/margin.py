@@ -19,7 +19,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.contracts.moments import DAY, day_of
-from p2pledger.contracts.running import Contract, State
+from p2pledger.contracts.running import Contract
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
@@ -42,7 +42,6 @@ from p2pledger.ledger.market.features.contracts.terms import (
     calendar_of,
     cost_of,
     end_of,
-    running,
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
@@ -113,7 +112,7 @@ def call_margin(books: Books, place: BlockContext, reference: bytes) -> int:
     assert margin is not None, "margin is due that nobody has agreed on"
     contract, mark = None, books.mark()
     try:
-        contract = running(books, row.terms, row.exercised, State.decode(row.state).time, row.rules_version)
+        contract = row.contract(books, place)
         _adjust(books, place, row, replace(margin, untold=""), contract)
     except FAULTS as error:
         books.back_to(mark)

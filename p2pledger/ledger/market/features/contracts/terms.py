@@ -10,7 +10,8 @@ from typing import Final
 from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.moments import DAY, MONTHS, Cycle, later
 from p2pledger.contracts.observed import Observed, Unplanned
-from p2pledger.contracts.running import Contract, State
+from p2pledger.contracts.progress import progress_of, resume
+from p2pledger.contracts.running import Contract, Select, State
 from p2pledger.contracts.terms import KINDS, Terms
 from p2pledger.contracts.types import contract_of
 from p2pledger.ledger.books import Books
@@ -62,7 +63,12 @@ def recorded_rules(place: BlockContext) -> int:
 
 
 def running(
-    books: Books, agreed: AgreeContract | ServiceBond, exercised: int = 0, last: int = 0, rules_version: int = 0
+    books: Books,
+    agreed: AgreeContract | ServiceBond,
+    exercised: int = 0,
+    last: int = 0,
+    rules_version: int = 0,
+    select: Select | None = None,
 ) -> Contract:
     """The contract as the ledger reckons it. InvalidInput where it cannot; ``unknown_calendar``.
 
@@ -76,8 +82,35 @@ def running(
     events = (Unplanned(exercised, "XD"),) if exercised else ()
     told = Published(events=events, books=books, publishers=agreed.publishers, greatest_age=agreed.greatest_age)
     if calendar is NO_CALENDAR:
-        return contract_of(terms, told, rules_version=rules_version)
-    return contract_of(terms, told, 0, lambda day: day == last // DAY or calendar.is_business_day(day), rules_version)
+        return contract_of(terms, told, rules_version=rules_version, select=select)
+    return contract_of(
+        terms, told, 0, lambda day: day == last // DAY or calendar.is_business_day(day), rules_version, select
+    )
+
+
+def resumed(
+    books: Books,
+    place: BlockContext,
+    agreed: AgreeContract | ServiceBond,
+    state: State,
+    progress: bytes,
+    rules_version: int,
+    exercised: int = 0,
+) -> Contract:
+    """Return ``running`` for a stored state, with exactly the pending events after it (``contracts/progress.py``)."""
+    if not place.has(Gate.EVENTS_HAPPEN_ONCE):
+        return running(books, agreed, exercised, state.time, rules_version)
+
+    def build(select: Select | None) -> Contract:
+        is_as_signed = select is None and state.rank == -1
+        return running(books, agreed, exercised, 0 if is_as_signed else state.time, rules_version, select)
+
+    return resume(build, state, progress)
+
+
+def recorded_progress(contract: Contract, state: State) -> bytes:
+    """Return the ``progress`` for the row of a contract or bond; empty while rows record none."""
+    return progress_of(contract, state) if contract.is_resumed else b""
 
 
 def cost_of(contract: Contract | None) -> int:

@@ -37,9 +37,11 @@ from p2pledger.ledger.market.features.contracts.terms import (
     cost_of,
     judging_terms,
     next_ms,
+    recorded_progress,
     recorded_rules,
     require_few_events,
     require_runs,
+    resumed,
     running,
     unit_of,
 )
@@ -80,6 +82,8 @@ class BondRow(PartRow):
     untold: str = ""
     rules_version: Annotated[int, since(5)] = 0
     """The version under which its present terms were signed (``contracts/terms.py``)."""
+    progress: Annotated[bytes, since(5)] = b""
+    """Says with ``state`` which events have happened (``contracts/progress.py``)."""
 
 
 class ServiceBondRule:
@@ -107,12 +111,16 @@ class ServiceBondRule:
             require_account(books, publisher)
         servicing.require_redeemable(books, asset)
         with judging_terms():
-            state = _require_sound(books, operation, place).beginning().encode()
+            first = _require_sound(books, operation, place).beginning()
+            state = first.encode()
+            progress = recorded_progress(resumed(books, place, operation, first, b"", place.rules_version), first)
         servicing.withdraw_drawn(books, place, asset, operation.code)
         before = books.row(BondRow, BondRow.key(asset)) or BondRow(operation, state)
         _wake(
             books,
-            replace(before, terms=operation, state=state, untold="", rules_version=recorded_rules(place)),
+            replace(
+                before, terms=operation, state=state, untold="", rules_version=recorded_rules(place), progress=progress
+            ),
             place.time_ms,
         )
 
@@ -177,7 +185,9 @@ def service_bond(books: Books, place: BlockContext, reference: bytes) -> int:
         return 1
     contract, mark = None, books.mark()
     try:
-        contract = running(books, row.terms, last=State.decode(row.state).time, rules_version=row.rules_version)
+        state = State.decode(row.state)
+        contract = resumed(books, place, row.terms, state, row.progress, row.rules_version)
+        row = replace(row, progress=recorded_progress(contract, state))
         _go_on(books, place, replace(row, untold=""), contract)
     except FAULTS as error:
         books.back_to(mark)
@@ -208,7 +218,7 @@ def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) 
         from_ms = max(from_ms, calendar.next_settlement_ms(0, place.time_ms + 1))
     if from_ms <= place.time_ms and (done := contract.next(state)):
         event, state = done
-        row = replace(row, state=state.encode())
+        row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
         if event.type in _PAYMENTS:
             _announce(books, place, row, calendar, event._replace(payoff=max(0, contract.sign * event.payoff)))
             row = replace(row, announced=row.announced + 1)

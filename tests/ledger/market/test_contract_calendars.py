@@ -1,0 +1,119 @@
+"""Each event of a contract or serviced bond happens once and in order, whatever happens to the calendar."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import pytest
+
+from p2pledger.contracts.moments import DAY
+from p2pledger.contracts.progress import progress_of, resume
+from p2pledger.contracts.terms import Terms
+from p2pledger.contracts.types import contract_of
+from p2pledger.ledger.market.features.contracts.execution import ContractStatus
+from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
+from p2pledger.primitives.text.dates import day_text
+from tests.ledger.market.market_world import account, founded
+from tests.ledger.market.test_bonds import bond, live, paid
+from tests.ledger.market.test_contracts import agreed, begun, changes, everything, loan, option, publish, row_of
+from tests.ledger.market.test_servicing import market
+from tests.ledger.market.trading import TODAY, at, calendar
+
+OPERATOR, MONTH_END = account("operator"), TODAY + 59
+"""Thursday, 30 April."""
+CONVENTIONS = ("SCF", "SCMF", "CSF", "CSMF", "SCP", "SCMP", "CSP", "CSMP")
+
+
+def instalments(convention: str, first: int, cycle: str = "P3D") -> dict[str, Any]:
+    return loan(
+        contractType="LAM",
+        calendar="TARGET",
+        businessDayConvention=convention,
+        dayCountConvention="A365",
+        maturityDate=day_text(TODAY + 75),
+        cycleAnchorDateOfInterestPayment=day_text(first + 1),
+        cycleOfInterestPayment="P5D",
+        cycleAnchorDateOfPrincipalRedemption=day_text(first),
+        cycleOfPrincipalRedemption=cycle,
+        nextPrincipalRedemptionPayment="2",
+    )
+
+
+def swap(convention: str) -> dict[str, Any]:
+    legs = [
+        {"object": instalments(convention, TODAY + days), "referenceType": "CNT", "referenceRole": role}
+        for days, role in ((3, "FIL"), (4, "SEL"))
+    ]
+    common = {name: value for name, value in loan().items() if name in ("statusDate", "currency")}
+    return common | {
+        "contractType": "SWAPS",
+        "contractRole": "RFL",
+        "deliverySettlement": "S",
+        "contractStructure": legs,
+    }
+
+
+@pytest.mark.parametrize("seed", range(0, 32, 3))
+def test_random_calendar_changes_repeat_and_skip_nothing(seed: int) -> None:
+    rng, convention = random.Random(seed), CONVENTIONS[seed % 8]
+    terms = Terms.read(swap(convention) if seed >= 24 else instalments(convention, TODAY + 3))
+    closed: set[int] = set()
+    build = partial(contract_of, terms, is_open=lambda day: day not in closed)
+    expected = Counter((due.agreed, due.type) for part in build().parts or [build()] for due in part.agenda)
+    state, progress, seen = build().beginning(), b"", Counter[tuple[int, str]]()
+    while True:
+        contract = resume(lambda select: build(select=select), state, progress)
+        ahead = [due for due in contract.agenda if due[:2] > (state.time, state.rank)]
+        if not ahead:
+            break
+        before = state.time
+        state = contract.next(state)[1] if seed % 2 else contract.step(state)[1]
+        assert state.time >= before
+        seen.update((due.agreed, due.type) for due in ahead if due[:2] <= (state.time, state.rank))
+        progress = progress_of(contract, state)
+        closed = {state.time // DAY + days for days in range(-6, 9) if rng.random() < 0.5}
+    assert seen == expected
+
+
+@pytest.mark.parametrize(("signed_under", "executed_under", "repaid"), [(5, 5, 400), (4, 5, 400), (4, 4, 600)])
+def test_a_reopened_day_debits_its_instalment_once(signed_under: int, executed_under: int, repaid: int) -> None:
+    world = founded(rules_version=signed_under)
+    world.do(calendar(), "operator")
+    terms = {"nominalInterestRate": "0", "cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None}
+    begun(world, agreed(**instalments("SCMF", MONTH_END, "P1W") | terms))
+    live(world, TODAY + 2)
+    world.rules_version, before = executed_under, everything(world)
+    world.do(CloseDay(OPERATOR, "TARGET", MONTH_END, "storm"), "operator", at_ms=at(MONTH_END, 5))
+    world.wait_until(at(MONTH_END, 14))
+    world.do(ReopenDay(OPERATOR, "TARGET", MONTH_END), "operator")
+    live(world, MONTH_END + 9)
+    assert changes(world, before) == {("alice", "cash"): repaid, ("bob", "cash"): -repaid}
+
+
+def test_a_coupon_is_announced_once_when_its_day_becomes_a_holiday() -> None:
+    world = market()
+    terms = {"cycleAnchorDateOfInterestPayment": day_text(TODAY + 9), "maturityDate": day_text(TODAY + 16)}
+    serviced = bond(calendar="TARGET", businessDayConvention="CSF", dayCountConvention="A365", **terms)
+    world.do([calendar(), serviced], "operator", "issuer", "csdc")
+    live(world, TODAY + 5)
+    world.do(replace(calendar(), holidays=(TODAY + 9, TODAY + 10)), "operator")
+    live(world, TODAY + 20)
+    assert paid(world) == [12, 10], "eight days, then seven, rounded down for each of two holders"
+
+
+def test_a_holiday_moves_no_payment_before_its_fixing() -> None:
+    world = founded(rules_version=4)
+    world.do(calendar(), "operator")
+    terms = option(maturityDate=day_text(TODAY + 9), calendar="TARGET", businessDayConvention="CSP")
+    identifier = begun(world, agreed(publishers=("auditor",), **terms))
+    live(world, TODAY + 2)
+    world.rules_version, before = 5, everything(world)
+    world.do(replace(calendar(), holidays=(TODAY + 9,)), "operator")
+    publish(world, TODAY + 9, "54")
+    live(world)
+    assert row_of(world, identifier).status is ContractStatus.ENDED
+    assert changes(world, before) == {("alice", "cash"): 400, ("bob", "cash"): -400}
