@@ -279,7 +279,7 @@ class Stage:
 
     def add_up(self) -> None:
         """Per asset and register, from rows alone."""
-        assert check_invariants(self.version) == []
+        assert not (findings := check_invariants(self.version)), findings
         recount_credit(self.books)
 
     def _look_at_promises(self, before: core.Version, acts: Sequence[Act]) -> None:
