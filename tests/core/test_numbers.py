@@ -10,6 +10,7 @@ import p2pledger
 from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
 from p2pledger.ledger.market.features.netting import cycles
+from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow
 from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.ledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
@@ -29,7 +30,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Origin, Settle
-from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import AssetKind
@@ -51,6 +52,7 @@ def rendered() -> str:
         "SETTLE": Settle,
         "PLACE_OFFER": PlaceOffer,
         "TAKE_OFFER": TakeOffer,
+        "DECLARE_DEFAULT": DeclareDefault,
     }
     limits = {
         "EXPIRY_BUSINESS_DAYS": EXPIRY_BUSINESS_DAYS,
@@ -67,6 +69,7 @@ def rendered() -> str:
         "NETTING_NET": cycles.Net.kind,
         "NETTING_ENTRY": cycles.Entry.kind,
         "NETTING_GIVES": cycles.Gives.kind,
+        "NETTING_DEFAULT": DefaultRow.kind,
         "NETTING_PIECE": cycles.PIECE,
         "ORDERED_ACCOUNT": int(AccountFlag.ORDERED),
         "DUE_PER_BLOCK": 1 + [field.name for field in fields(Parameters)].index("due_per_block"),

@@ -188,7 +188,7 @@ def losses(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List the claims on a member, and what its cover paid.
+    """List the claims on a member, and how much of them was recovered.
 
     \b
     Example: p2pledger netting losses XNET broker-3
@@ -208,7 +208,7 @@ def losses(
                 told.lines,
                 ("creditor", lambda line: who_text(names, line.creditor)),
                 (">claim", lambda line: amount_text(line.claim, told.decimals)),
-                (">from cover", lambda line: amount_text(line.recovered, told.decimals)),
+                (">recovered", lambda line: amount_text(line.recovered, told.decimals)),
                 (">loss", lambda line: amount_text(line.loss, told.decimals)),
                 (">owes the member", lambda line: amount_text(line.owes, told.decimals)),
             )

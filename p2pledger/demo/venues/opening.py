@@ -43,9 +43,10 @@ class Act(NamedTuple):
 
 
 def holdings(way: Way, seed: int) -> Counter[Position]:
-    """What the traders are given: the least that their trades need, and the brokers' cover."""
+    """What the traders are given: the least that their trades need, the brokers' cover, and gains to pay over."""
     given = Counter(funding_for(way.batches(seed)))
     given.update({(MONEY, way.account(broker)): plan.COVER for broker in plan.BROKERS})
+    given.update({(MONEY, account): gain for account, gain in way.gains(seed).items()})
     given[MONEY, way.account(plan.LATE)] += plan.SPARE_CASH
     return given
 

@@ -6,6 +6,7 @@ Each way is a market with its own copy of every trader, so that all four run on 
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import groupby
@@ -85,6 +86,15 @@ class Way:
         else:
             yield from ([trade] for trade in kept)
         yield [late]
+
+    def gains(self, seed: int) -> dict[bytes, int]:
+        """Return the gain of each counterparty that owes the failing broker after the close-out at noon."""
+        failing, net = self.account(FAILING), Counter[bytes]()
+        for trade in self.trades(seed):
+            if trade.minute < NOON < self._due(trade) and failing in (trade.seller, trade.buyer):
+                buyer_loss = trade.cash - trade.quantity * price_at(NOON)
+                net.update({trade.buyer: buyer_loss, trade.seller: -buyer_loss})
+        return {account: gain for account, gain in net.items() if gain > 0 and account != failing}
 
     def _due(self, trade: Trade) -> int:
         return next((close for close in self.closes if close > trade.minute), trade.minute)

@@ -78,6 +78,7 @@ async def result_of(client: Client, way: Way, seed: int, sent: Sequence[Sent], r
     if way.closes and figures.cash_moved != await _cash_netted(client, way):
         findings.append("the nets of the cycles are not those of their trades")
     payments = [(failing, line.creditor, line.recovered) for line in losses.lines]
+    payments += [(account, failing, gain) for account, gain in way.gains(seed).items()]
     payments += [(line.debtor, line.creditor, line.paid) for line in penalties]
     findings += await _wrong_holdings(client, way, seed, settled, payments)
     return Result(figures, failures, [f"{way.name}: {finding}" for finding in findings])
@@ -103,7 +104,7 @@ async def _cash_netted(client: Client, way: Way) -> int:
 async def _wrong_holdings(
     client: Client, way: Way, seed: int, settled: Sequence[Trade], payments: Sequence[tuple[bytes, bytes, int]]
 ) -> list[str]:
-    """``payments``: payer, payee and amount of the cover and penalties that were paid."""
+    """``payments``: payer, payee and amount of the claims, gains and penalties that were paid."""
     due = opening.holdings(way, seed)
     due.update(nets_of(settled))
     for payer, payee, amount in payments:

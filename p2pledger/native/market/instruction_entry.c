@@ -294,7 +294,7 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
     row.entry = (struct p2l_moment){dealings->height, dealings->time_ms};
     if (!add_participant(journal, &row, row.by, 1) ||
         (row.counterparty != NULL && !add_participant(journal, &row, row.counterparty, 0)) ||
-        !take_legs(dealings, &row, operation, legs, kinds))
+        !take_legs(dealings, &row, operation, legs, kinds) || p2l_names_defaulter(dealings, &row))
         return 0;
     if (row.origin == ORIGIN_VENUE && !(moves_security(kinds, count) && p2l_use_commitments(dealings, &row, legs, count)))
         return 0;
@@ -345,7 +345,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         return 0;
     if (said.affirmed)
         return 1;
-    if (row.matched != MATCHED && !may_trade(journal->state, row.by))
+    if ((row.matched != MATCHED && !may_trade(journal->state, row.by)) || p2l_names_defaulter(dealings, &row))
         return 0;
     said.affirmed = 1;
     row.affirmed++;

@@ -173,6 +173,40 @@ static int write_instruction(struct p2l_journal *journal, const struct p2l_instr
     return p2l_instruction_read(journal->state, row->pair, &follower) && p2l_instruction_write_both(journal, row, &follower);
 }
 
+/* Defaults ------------------------------------------------------------------------------------------------------ */
+
+static int has_defaulted(const struct p2l_state *state, struct p2l_span market, const uint8_t *account)
+{
+    uint8_t named[1 + 32 + 16] = {DECLARE_DEFAULT}, key[KEY] = {NETTING_DEFAULT};
+    struct p2l_span row;
+    memcpy(named + 1, account, 32);
+    memcpy(named + 33, market.data, market.size);
+    p2l_sha256_tagged("p2pl.ob1", named, sizeof named, key + 1);
+    return p2l_state_get(state, NETTING, key, &row);
+}
+
+int p2l_names_defaulter(const struct p2l_dealings *dealings, const struct p2l_instruction *row)
+{
+    static const uint8_t DEFAULTS[1] = {NETTING_DEFAULT};
+    const struct p2l_state *state = dealings->journal.state;
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    struct p2l_cursor cursor;
+    struct p2l_span key, ignored;
+    int count;
+
+    if (dealings->rules_version < GATE_NO_TRADES_AFTER_DEFAULT || row->calendar.size == 0 ||
+        p2l_state_width(state, NETTING) != KEY)
+        return 0;
+    p2l_cursor_open(&cursor, state, NETTING, DEFAULTS, sizeof DEFAULTS, NULL);
+    if (!p2l_cursor_next(&cursor, &key, &ignored))
+        return 0; /* Nobody has ever defaulted, so nothing needs hashing. */
+    count = row->calendar.size <= 16 ? p2l_legs_of(state, row->id, legs, P2L_LEGS_MAX) : -1;
+    for (int i = 0; i < count; i++)
+        if (has_defaulted(state, row->calendar, legs[i].giver) || has_defaulted(state, row->calendar, legs[i].taker))
+            return 1;
+    return count < 0;
+}
+
 /* Gathering ----------------------------------------------------------------------------------------------------- */
 
 /* Whether an account is neither under an order nor in default. */

@@ -64,6 +64,8 @@ int p2l_may_bring_claim(const struct p2l_dealings *dealings, const struct p2l_in
 /* The row is locked and final as of now, on this day. It is not written. */
 void p2l_set_settled(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
                      struct p2l_instruction *row, int64_t day);
+/* Whether an account in the legs of an instruction has defaulted in its market, or the legs cannot be read (netting.c). */
+int p2l_names_defaulter(const struct p2l_dealings *dealings, const struct p2l_instruction *row);
 /* One piece of the close of a netting cycle (netting.c), if the first item of the queue stands for one. The item stays. */
 int p2l_advance_cycle(struct p2l_dealings *dealings, const uint8_t item[41], uint64_t *cost);
 

@@ -70,7 +70,7 @@ class JoinMarket(Operation):
     market: _Market
     money: AssetName
     cap: Annotated[Amount, counted(of="money")] = 0
-    """The cover that it must keep. Where cash alone is netted, also the most that it may owe."""
+    """The cover that it must keep. Also the most that it may owe in a cash cycle, or to a central counterparty."""
     terms: Annotated[int, within(1, 2**32 - 1)] = 1
     """The version of the market's terms that it agrees to."""
 

@@ -47,7 +47,7 @@ class MemberLine:
     cover: int
     """What its cover counts for, at fresh prices less haircuts."""
     owes: int
-    """Its net debit in the open cycle, where cash alone is netted."""
+    """Its net debit in the open cycle, where cash alone is netted; or the central counterparty's exposure to it."""
     is_in_default: bool
 
 
@@ -129,7 +129,10 @@ class CycleLegs:
 
 @dataclass(frozen=True, slots=True)
 class LossLine:
-    """``loss`` is ``claim`` less ``recovered``. Who has gained by the close-out has no claim, and ``owes`` the gain."""
+    """``recovered`` came from cover or was collected since, and ``loss`` is ``claim`` less ``recovered``.
+
+    A counterparty that gained by the close-out has no claim, and ``owes`` the unpaid part of the gain.
+    """
 
     creditor: bytes
     claim: int

@@ -44,9 +44,9 @@ def test_waiting_saves_funding_and_costs_credit_and_losses(report: Any) -> None:
     assert 0 < gross["finality_p50_ms"] < net["finality_p50_ms"] < one["finality_p50_ms"] < two["finality_p50_ms"]
     assert 0 == gross["closed_out"] < net["closed_out"] < one["closed_out"]
     late = plan.WAYS[0].trades(1)[-1]
-    for way, failures in zip(report["ways"].values(), report["failures"].values(), strict=True):
+    for planned, way, failures in zip(plan.WAYS, report["ways"].values(), report["failures"].values(), strict=True):
         assert way["settled"] + way["closed_out"] + failures["stopped"] == report["trades"]
-        assert failures["losses"] == max(0, failures["claims"] - plan.COVER)
+        assert failures["losses"] == max(0, failures["claims"] - plan.COVER - sum(planned.gains(1).values()))
         assert failures["penalties_paid"] == round(late.quantity * 46_40 / 10_000)
 
 

@@ -12,9 +12,11 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
-from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
+from p2pledger.primitives.names import object_id
 
 __all__ = [
     "MOST_MEMBERS",
@@ -30,6 +32,8 @@ __all__ = [
 
 MOST_MEMBERS: Final = 1_024
 """Members of one market. The cover of one of them is shared among all others in one block."""
+DEFAULT_KIND: Final = 10
+"""The kind of a default's row (``features/netting/defaults.py``), which settlement and the core test for."""
 _COVER: Final = b"netting cover".ljust(16, b"\0")
 _CYCLE: Final = b"netting cycle".ljust(16, b"\0")
 
@@ -78,6 +82,35 @@ class Member(PartRow):
 
     cap: int
     is_in_default: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class WrittenOff(PartRow):
+    """Under the identifier of a clearing obligation: the sum that its creditor has written off, which is a loss."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 13
+
+    amount: int
+
+
+def written_off(books: Books, obligation: bytes) -> int:
+    row = books.row(WrittenOff, WrittenOff.key(obligation))
+    return 0 if row is None else row.amount
+
+
+def note_write_off(books: Books, obligation: bytes, amount: int) -> None:
+    books.put(WrittenOff, WrittenOff.key(obligation), WrittenOff(min(written_off(books, obligation) + amount, U64_MAX)))
+
+
+def default_id(market: MarketRow, account: bytes) -> bytes:
+    return object_id(DeclareDefault.code, account, market.id)
+
+
+def has_defaulted(books: Books, market: MarketRow, account: bytes) -> bool:
+    """Return whether an account was ever declared in default in this market."""
+    key = bytes((DEFAULT_KIND,)) + Member.key(default_id(market, account))[1:]
+    return books.read(Table.NETTING, key) is not None
 
 
 def market_key_of(reference: bytes) -> bytes:

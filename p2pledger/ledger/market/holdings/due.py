@@ -48,6 +48,7 @@ class DueKind(IntEnum):
     RECOVERY = 30
     GUARDIANS = 31
     COLLECT_DEBTS = 34
+    REVIEW_GUARANTEE = 41
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,9 @@ import pytest
 from p2pledger.ledger.market.conditions.holders import HolderSum, miscounts
 from p2pledger.ledger.market.conditions.markets import MarketRow
 from p2pledger.ledger.market.features.netting.cycles import Brings, Gives, Net, Short
+from p2pledger.ledger.market.features.netting.invariants import check_netting
 from p2pledger.ledger.market.features.orders.invariants import check_orders
+from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.primitives.chain.transactions import Transfer
@@ -100,9 +102,12 @@ def test_nothing_is_left_over_after_busy_days(seed: int) -> None:
     recount_credit(books)
     trades = [row for _, row in books.rows(InstructionRow)]
     assert any(row.final.height for row in trades)
-    assert all(row.is_locked for row in trades if row.is_open)
+    assert all(row.is_locked or row.by == account("dealer") for row in trades if row.is_open)
     assert any(row.is_open for row in trades) or not any(row.promised for _, row in books.rows(HolderSum))
     assert not [*check_orders(world.version), *miscounts(books)]
     assert not [row for kind in (Short, Gives, Brings) for row in books.rows(kind)]
     assert not [row for _, row in books.rows(Net) if row.paid_in or row.outstanding]
-    assert not [row for _, row in books.rows(Encumbrance) if row.bucket in (Bucket.PAID_IN, Bucket.COMMITTED)]
+    assert not [row for _, row in books.rows(Encumbrance) if row.bucket is Bucket.PAID_IN]
+    for key, row in books.rows(CommitmentRow):
+        assert Position(key[1:33], key[33:49], key[49:]).units(books, row) <= row.used
+    assert not list(check_netting(world.version))

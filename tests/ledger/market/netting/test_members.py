@@ -157,11 +157,14 @@ def test_a_central_counterparty_without_the_units_owes_them_to_the_buyer() -> No
 
 
 def test_the_central_counterparty_bears_a_default() -> None:
-    world = house(central="dealer", dealer={BOND: 10}, alice={CASH: 150}, bob={CASH: 1_000})
+    world = house(central="dealer", dealer={BOND: 10}, alice={SHARE: 3}, bob={CASH: 1_000})
+    publish(world, SHARE, "1")
     join(world, "bob")
-    join(world, "alice", cap=150, cover={CASH: 150})
+    join(world, "alice", cap=200, cover={SHARE: 3})
     trade(world, "alice", "bob", settle_day=TODAY + 2)
-    publish(world, BOND, "1.2")
+    run(world, at(TODAY + 1, 9))
+    publish(world, BOND, "1.2", TODAY + 1)
+    publish(world, SHARE, "0.5", TODAY + 1)
     world.refuse("unauthorised", DeclareDefault(ALICE, NET), "sse")
     world.do(DeclareDefault(ALICE, NET), "dealer")
     run(world, 0)

@@ -5,6 +5,7 @@ free        post_cover; due work of a market, up to a net debit  pledged; paid_i
 paid_in     due work of the market                               who takes in its cycle; the owner's free units
 pledged     withdraw_cover, leave_market; due work, where the    the owner's free units; its creditors
             owner has debts or is in default
+free        due work, up to a clearing debt                      its creditor
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, Open
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member, market_of
 from p2pledger.ledger.market.features.netting.cover import Debt
 from p2pledger.ledger.market.features.netting.cycles import Net, cycle_id
+from p2pledger.ledger.market.features.netting.debts import open_claim, open_gain
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow, default_id
 from p2pledger.primitives.market import netting
 from p2pledger.primitives.market.buckets import Bucket
@@ -54,10 +56,12 @@ def drawn(room: Room, kind: type[Operation]) -> list[Operation]:
     trades = [*_trade(room, market, other, who), *_trade(room, market, who, other)]
     close = netting.CloseCycle(name, market.cycle)
     price = PublishValue(account("court"), asset_text(SHARE), room.today, "9")
+    # Nobody has so many shares, and at the published price the trade needs no cap: a central counterparty takes it.
+    fair = [*joins, price, *_instructed(room, market, other, who, SHARE, 10**6, 9 * 10**8)]
     operations: list[Operation] = {
         netting.SetNetting: [_terms(room, name)],
         netting.JoinMarket: [post, joins[1], capped, *trades],
-        netting.PostCover: [post, *trades],
+        netting.PostCover: [post, *room.pick((trades, fair))],
         netting.WithdrawCover: [post, netting.WithdrawCover(who, name, money, room.pick((100, 500, 900)))],
         netting.CloseCycle: [close, close] if room.one_in(4) else [*trades, close],
         netting.DeclareDefault: [*joins, *room.pick(([], [post, price, *trades])), netting.DeclareDefault(who, name)],
@@ -74,7 +78,13 @@ def _terms(room: Room, name: str) -> Operation:
 
 def _trade(room: Room, market: MarketRow, seller: bytes, buyer: bytes) -> list[Operation]:
     units, price = room.pick((1, 10, 100, 20_000)), room.pick((100, 400, 400, 10**7))
-    legs = (Leg(seller, buyer, room.pick((BOND, SHARE)), units), Leg(buyer, seller, market.money, price))
+    return _instructed(room, market, seller, buyer, room.pick((BOND, SHARE)), units, price)
+
+
+def _instructed(
+    room: Room, market: MarketRow, seller: bytes, buyer: bytes, asset: bytes, units: int, price: int
+) -> list[Operation]:
+    legs = (Leg(seller, buyer, asset, units), Leg(buyer, seller, market.money, price))
     made = Instruct(seller, room.salt(), Origin.PARTY, buyer, "", room.today, room.today, market.name, 0, 2, legs)
     return [made, Affirm(made.id, buyer, made.digest)]
 
@@ -110,6 +120,14 @@ def add_due_work(ways: Ways, before: Books, after: Books, spots: Mapping[Spot, i
                     assert row is not None
                     ways.leave(row.terms.money, who, Bucket.FREE, payment_for(row.terms, net.gives + net.takes))
                     ways.gains.add((row.terms.money, who))
+        for at, debt in after.rows(Debt, Debt.prefix(market.id)):
+            member, creditor, earlier = at[17:49], at[49:], before.row(Debt, at) or Debt()
+            claim = max(0, debt.carried - earlier.carried) + open_claim(before, market, member, creditor)
+            gain = debt.carried_gain - earlier.carried_gain + open_gain(before, market, member, creditor)
+            for payer, payee, amount in ((member, creditor, claim), (creditor, member, gain)):
+                if amount:
+                    ways.leave(market.money, payer, Bucket.FREE, amount)
+                    ways.gains.add((market.money, payee))
         for (asset, who, bucket, reference), units in spots.items():
             if reference == market.cover_spot.reference and before.row(Member, Member.key(market.id, who)):
                 creditors = [at[49:] for at, _ in after.rows(Debt, Debt.prefix(market.id, who))]

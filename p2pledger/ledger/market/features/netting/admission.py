@@ -21,7 +21,8 @@ from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.netting.cover import Prices, order_on_cover
 from p2pledger.ledger.market.features.netting.cycles import STOPPED, Cycle, Entry, Phase, effect_of, rank_of
 from p2pledger.ledger.market.features.netting.defaults import close_out, waiting_trade
-from p2pledger.ledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, is_guaranteed, novate
+from p2pledger.ledger.market.features.netting.guarantees import novate_within_caps, renewed
+from p2pledger.ledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, is_guaranteed
 from p2pledger.ledger.market.features.settlement.closures import moved_on
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to, draw_commitments
 from p2pledger.ledger.market.features.settlement.rows import (
@@ -32,6 +33,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     Moment,
     affirmation_key,
     put_instruction,
+    require_instruction,
 )
 from p2pledger.ledger.market.features.settlement.settling import (
     judge_instruction,
@@ -45,6 +47,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset, require_room
 from p2pledger.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
@@ -114,20 +117,31 @@ def gather(cycle: Cycle) -> None:
 
 def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
     books, row = cycle.books, moved_on(cycle.books, trade.row)
+    if judged.time_ms > row.expires_ms:
+        row = renewed(books, cycle.place, cycle.market, trade._replace(row=row))
     if row is not trade.row:
         trade = trade._replace(row=row)
     if is_nettable(books, judged, trade) and (_settles_committed(cycle, trade) or enter(cycle, trade)):
         return
     if row.due_ms > cycle.place.time_ms:
         return  # The cycle closes early, and the instruction keeps its time.
-    if _is_stopped_by_a_side(cycle, judged, trade):
+    if _is_stopped_by_a_side(cycle, judged, trade) and (sides := novate_in(cycle, trade)):
         cycle.row = replace(cycle.row, novated=cycle.row.novated + 1)
-        for side in novate(books, cycle.market, trade).values():
+        for side in sides.values():
             cycle.cost += len(side.legs)
             _admit(cycle, judged, side)
         return
     books.put(Due, due_key(row.due_ms, DueKind(row.due_kind), trade.identifier), None)
+    stored = require_instruction(books, trade.identifier)
+    if (later := renewed(books, cycle.place, cycle.market, trade._replace(row=stored))) != stored:
+        put_instruction(books, trade.identifier, later)
     settle_due(books, cycle.place, trade.identifier)
+
+
+def novate_in(cycle: Cycle, trade: Trade) -> dict[bytes, Trade]:
+    """Novates a trade at today's prices, as ``novate_within_caps``."""
+    books, place, market = cycle.books, cycle.place, cycle.market
+    return novate_within_caps(books, place, market, trade, Prices(books, market, place.time_ms))
 
 
 def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
@@ -159,15 +173,22 @@ def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> b
     return holds > 0 or _is_ordered(books, trade.legs)
 
 
-def enter(cycle: Cycle, trade: Trade) -> bool:
+def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
     """Moves an instruction from the queue into the cycle. False, and nothing changed, where a limit forbids that."""
     books, (identifier, row, legs) = cycle.books, trade
+    # A mark copies the journal, which in a forecast holds the whole cycle.
+    is_reversible = not is_forecast and cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE)
+    mark = books.mark() if is_reversible and committed_to(books, identifier, row) else None
     if not _promise(books, cycle.place, legs):
         return False
     if not cycle.add(legs):
         withdraw_promises(books, legs)
         return False
-    draw_commitments(books, cycle.place, identifier, row, 0)
+    if mark is None:
+        draw_commitments(books, cycle.place, identifier, row, 0)
+    elif not cycle.pay_in_committed(identifier, row):
+        books.back_to(mark)
+        return False
     rank, entry = rank_of(identifier, row), Entry(tuple(legs))
     cycle.put_entry(rank, entry)
     cycle.index(rank, entry, True)

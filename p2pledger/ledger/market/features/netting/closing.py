@@ -4,7 +4,7 @@
     paying in    each net debit is reserved, up to the account's balance
     removing     instructions leave until every net debit is paid in              both net (``removal.py``)
     restoring    removed instructions that now fit return                         both net
-    covering     cover pays a debtor's shortfall                                  cash net
+    covering     cover pays a debtor's shortfall, and the rest stays owed         cash net
     paying out   the paid-in units go to the net creditors
     confirming   each instruction is marked as settled, or is recycled            both net
 
@@ -18,7 +18,7 @@ the close. An idle market costs no work.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import groupby, islice
 from types import MappingProxyType
 from typing import Final
@@ -27,15 +27,17 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.corporate_actions import RecordDay, require_action
 from p2pledger.ledger.market.conditions.markets import MarketRow, market_key_of, market_of, next_cycle_ms
-from p2pledger.ledger.market.conditions.money import holds_locked_trades
 from p2pledger.ledger.market.conditions.omnibus import in_proportion
 from p2pledger.ledger.market.features.netting.admission import as_locked, gather, settle_against_cap, withdraw_promises
-from p2pledger.ledger.market.features.netting.cover import Prices, add_debt, share_cover
+from p2pledger.ledger.market.features.netting.cover import Prices, add_debt, debt_of, share_cover
 from p2pledger.ledger.market.features.netting.cycles import Cycle, CycleRow, Entry, Net, Phase, cycle_id
+from p2pledger.ledger.market.features.netting.debts import carry
 from p2pledger.ledger.market.features.netting.defaults import advance_default, close_out, require_default
+from p2pledger.ledger.market.features.netting.guarantees import renewed
 from p2pledger.ledger.market.features.netting.novation import Trade
 from p2pledger.ledger.market.features.netting.removal import remove, restore
 from p2pledger.ledger.market.features.settlement.closures import is_postponed, moved_on
+from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.ledger.market.features.settlement.rows import NEVER, InstructionRow, Moment, legs_of, require_instruction
 from p2pledger.ledger.market.features.settlement.settling import LegRefused, fail_after_part, mark_settled, settle_due
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
@@ -43,6 +45,7 @@ from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode
@@ -80,7 +83,7 @@ def close_cycle(books: Books, place: BlockContext, reference: bytes) -> int:
     cycle = Cycle(books, place, market)
     if not cycle.is_closing:
         calendar = require_calendar(books, market.name)
-        if not calendar.is_business_day(calendar.day_of(place.time_ms)) or holds_locked_trades(books, market.money):
+        if not calendar.is_business_day(calendar.day_of(place.time_ms)) or cycle.is_held():
             cycle.set_due(next_cycle_ms(books, calendar, 0, place.time_ms + 1))
             cycle.save()
             return 1
@@ -95,7 +98,7 @@ def close_out_member(books: Books, place: BlockContext, reference: bytes) -> int
     assert market is not None, "the state is broken: a default has no market"
     cycle = Cycle(books, place, market)
     if not cycle.is_closing and cycle.net(market.money + default.account).net:
-        if holds_locked_trades(books, market.money):
+        if cycle.is_held():
             schedule(books, max(cycle.row.due_ms, place.time_ms + 1), DueKind.DEFAULT, reference)
             return 1
         begin_closing(cycle, place.time_ms)
@@ -150,11 +153,15 @@ def _cover(cycle: Cycle) -> None:
     cycle.put_net(position, replace(row, covered=shortfall))
     credits = {key[37:69]: net.outstanding for key, net in books.rows(Net, Net.prefix(cycle.id)) if net.net > 0}
     claims = {creditor: part for creditor, part in in_proportion(credits, shortfall).items() if part}
+    before = {creditor: debt_of(books, market, debtor, creditor).balance for creditor in claims}
     for creditor, part in claims.items():
         net = cycle.net(market.money + creditor)
         cycle.put_net(market.money + creditor, replace(net, covered=net.covered + part))
         add_debt(books, market, debtor, creditor, part)
     cycle.cost += len(credits) + share_cover(books, place, market, debtor, claims, Prices(books, market, place.time_ms))
+    if place.has(Gate.CLEARING_DEBTS_STAY):
+        for creditor, balance in before.items():
+            carry(books, place, market, debtor, creditor, debt_of(books, market, debtor, creditor).balance - balance)
 
 
 def _pay_out(cycle: Cycle) -> None:
@@ -238,8 +245,9 @@ def _confirm(cycle: Cycle) -> None:
         cycle.index(key[21:61], entry, False)
         withdraw_promises(books, entry.legs)
         if entry.is_removed:
-            row = replace(row, due_kind=0, due_ms=0)
+            row = replace(renewed(books, place, cycle.market, Trade(identifier, row, entry.legs)), due_kind=0, due_ms=0)
             cycle.cost += fail_after_part(books, place, identifier, row, _refusal(cycle, entry))
+            _drop_penalties(cycle, identifier, entry.excused)
         else:
             locked = as_locked(books, row, cycle.row.closing.time_ms, irrevocable)
             mark_settled(books, settled, identifier, locked, entry.legs)
@@ -247,6 +255,15 @@ def _confirm(cycle: Cycle) -> None:
         if cycle.is_spent:
             break
     cycle.row = replace(cycle.row, cursor=key)
+
+
+def _drop_penalties(cycle: Cycle, identifier: bytes, excused: Sequence[bytes]) -> None:
+    """Drop today's pending penalties of the excused accounts."""
+    books = cycle.books
+    day = require_calendar(books, cycle.market.name).day_of(cycle.place.time_ms)
+    for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))) if excused else ():
+        if penalty.status is PenaltyStatus.PENDING and penalty.debtor in excused:
+            books.put(Penalty, key, None)
 
 
 def _refusal(cycle: Cycle, entry: Entry) -> LegRefused:

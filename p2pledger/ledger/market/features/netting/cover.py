@@ -10,24 +10,28 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from fractions import Fraction
 from math import ceil
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions import holders
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
 from p2pledger.ledger.market.conditions.omnibus import in_proportion
 from p2pledger.ledger.market.conditions.orders import OrderRow, attachments_of
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.published import Published
 from p2pledger.ledger.market.conditions.valuation import Valuation
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.text.rates import NO_RATE
 
 __all__ = ["Debt", "Prices", "add_debt", "cover_of", "end_membership", "order_on_cover", "share_cover"]
@@ -39,7 +43,8 @@ _ANY_AGE: Final = 2**32
 class Debt(PartRow):
     """Under a market, a member that did not perform and a creditor, in the market's money: what the creditor is
     ``owed``, what it ``owes`` in return, and what it has ``recovered`` from the cover. ``unsecured`` is the part of
-    ``owed`` that arose after an order of authority had reached the cover."""
+    ``owed`` that arose after an order of authority had reached the cover. ``carried`` and ``carried_gain`` are the
+    parts of ``owed`` and ``owes`` that became obligations (``debts.py``)."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 9
@@ -48,10 +53,21 @@ class Debt(PartRow):
     owes: int = 0
     recovered: int = 0
     unsecured: int = 0
+    carried: Annotated[int, since(5)] = 0
+    carried_gain: Annotated[int, since(5)] = 0
+
+    @property
+    def balance(self) -> int:
+        """The claim that is neither recovered nor an obligation; negative if the creditor owes."""
+        return self.owed - self.recovered - self.carried - self.owes + self.carried_gain
 
     @property
     def loss(self) -> int:
-        return max(0, self.owed - self.owes - self.recovered)
+        return max(0, self.balance)
+
+
+def debt_of(books: Books, market: MarketRow, debtor: bytes, creditor: bytes) -> Debt:
+    return books.row(Debt, Debt.key(market.id, debtor, creditor)) or Debt()
 
 
 def add_debt(
@@ -69,7 +85,7 @@ def add_debt(
     row = books.row(Debt, key) or Debt()
     unsecured = row.unsecured + (0 if is_secured else max(0, owed))
     sums = (row.owed + max(0, owed), row.owes + max(0, -owed), row.recovered + recovered, unsecured)
-    books.put(Debt, key, Debt(*[min(each, U64_MAX) for each in sums]))
+    books.put(Debt, key, Debt(*[min(each, U64_MAX) for each in (*sums, row.carried, row.carried_gain)]))
 
 
 def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[bytes, int, int]]:
@@ -131,30 +147,50 @@ def share_cover(
 ) -> int:
     """Pays claims from cover, asset by asset, in proportion where it is too little. Returns the cost.
 
-    A claim that can be met is rounded up to whole units.
+    A claim that can be met is rounded up to whole units. Units that a creditor may not hold are offered to the others.
     """
     left, cost = dict(claims), len(claims)
     for asset, units, _ in cover_of(books, market, debtor):
         price = prices.newest(asset)
         if not price:
             continue
-        wanted = {creditor: ceil(claim / price) for creditor, claim in left.items()}
-        for creditor, part in in_proportion(wanted, min(units, sum(wanted.values()))).items():
-            if not part:
-                continue
-            move(
-                books, place, Movement(asset, debtor, market.cover_spot, creditor, FREE_SPOT, part, Cause.SETTLEMENT, 0)
-            )
-            worth = min(left[creditor], int(part * price))
-            left[creditor] -= worth
-            add_debt(books, market, debtor, creditor, 0, worth)
-            cost += 1
+        creditors = list(left)
+        for _ in range(2):
+            wanted = {creditor: ceil(left[creditor] / price) for creditor in creditors}
+            parts, barred = in_proportion(wanted, min(units, sum(wanted.values()))), set()
+            for creditor, part in parts.items():
+                if not part:
+                    continue
+                cost += 1
+                if not _may_hold(books, place, asset, debtor, creditor, part):
+                    barred.add(creditor)
+                    continue
+                passed = Movement(asset, debtor, market.cover_spot, creditor, FREE_SPOT, part, Cause.SETTLEMENT, 0)
+                move(books, place, passed)
+                worth = min(left[creditor], int(part * price))
+                left[creditor] -= worth
+                add_debt(books, market, debtor, creditor, 0, worth)
+            creditors = [creditor for creditor in creditors if left[creditor] and creditor not in barred]
+            units = amount_in(books, asset, debtor, market.cover_spot)
+            if not barred or not creditors:
+                break
     return cost
 
 
-def end_membership(books: Books, place: BlockContext, market: MarketRow, account: bytes, operation: int) -> None:
-    """Returns what is left of a member's cover, and strikes the member."""
-    for asset, units, _ in cover_of(books, market, account):
+def _may_hold(books: Books, place: BlockContext, asset: bytes, debtor: bytes, creditor: bytes, units: int) -> bool:
+    if place.has(Gate.COVER_OBEYS_HOLDER_RULES):
+        try:
+            holders.judge(books, place, asset, holder_of(books, creditor), units, holder_of(books, debtor))
+        except Refused:
+            return False
+    return True
+
+
+def end_membership(
+    books: Books, place: BlockContext, market: MarketRow, account: bytes, operation: int, *, keeps_cover: bool = False
+) -> None:
+    """Removes a member, and returns the rest of its cover unless that still secures a debt."""
+    for asset, units, _ in [] if keeps_cover else cover_of(books, market, account):
         move(
             books,
             place,

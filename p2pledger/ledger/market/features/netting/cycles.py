@@ -12,13 +12,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import IntEnum
 from itertools import islice
-from typing import ClassVar, Final, TypeVar
+from typing import Annotated, ClassVar, Final, TypeVar
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.conditions.held import holds_on
-from p2pledger.ledger.market.conditions.markets import MarketRow
-from p2pledger.ledger.market.features.settlement.rows import NEVER, InstructionRow, LegRow, Moment
+from p2pledger.ledger.market.conditions.markets import MarketRow, has_defaulted
+from p2pledger.ledger.market.conditions.money import holds_locked_trades
+from p2pledger.ledger.market.features.settlement.credit.usage import draw_for_cycle, drawn_for_cycle, recommit
+from p2pledger.ledger.market.features.settlement.rows import NEVER, InstructionRow, LegRow, Moment, require_instruction
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -26,11 +28,13 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.parameters_in_force import KEYS
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.ledger.tables import AssetFlag, ParameterRow, PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.schema.forms import since
 
 __all__ = [
     "PIECE",
@@ -133,7 +137,10 @@ class Net(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Entry(PartRow):
-    """Under a cycle and a rank: the legs that are netted. If it is removed, the giver of ``short_leg`` was short."""
+    """Under a cycle and a rank: the legs that are netted. If it is removed, the giver of ``short_leg`` was short.
+
+    ``excused`` lists the accounts that lack units for it through no fault of their own.
+    """
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 5
@@ -142,6 +149,7 @@ class Entry(PartRow):
     is_removed: bool = False
     short_leg: int = 0
     is_gridlocked: bool = False
+    excused: Annotated[tuple[bytes, ...], since(5)] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -296,6 +304,45 @@ class Cycle:
                 return False
             self.put_net(position, replace(row, paid_in=row.paid_in + amount))
         return amount == missing
+
+    def pay_in_committed(self, identifier: bytes, row: InstructionRow) -> bool:
+        """Pays in a trade's committed units, so that their owner cannot spend them. On False the caller rolls back."""
+        for position, amount in draw_for_cycle(self.books, self.place, identifier, row).items():
+            asset, account, net = position[:16], position[16:], self.net(position)
+            try:
+                move(
+                    self.books,
+                    self.place,
+                    Movement(asset, account, FREE_SPOT, account, self.spot, amount, Cause.OWNER, 0),
+                )
+            except Refused:
+                return False
+            self.put_net(position, replace(net, paid_in=net.paid_in + amount))
+        return True
+
+    def return_committed(self, identifier: bytes) -> None:
+        """Reverses ``pay_in_committed`` for a trade that leaves the nets."""
+        drawn = drawn_for_cycle(self.books, identifier)
+        for position, amount in drawn.items():
+            asset, account, net = position[:16], position[16:], self.net(position)
+            move(
+                self.books, self.place, Movement(asset, account, self.spot, account, FREE_SPOT, amount, Cause.RETURN, 0)
+            )
+            self.put_net(position, replace(net, paid_in=net.paid_in - amount))
+            self.set_short(position, True)
+        if drawn:
+            recommit(self.books, self.place, identifier, require_instruction(self.books, identifier))
+
+    def is_held(self) -> bool:
+        """Whether a quarantine keeps this cash cycle open: it holds locked trades, or a debtor cannot obtain money."""
+        books, money = self.books, self.market.money
+        if holds_locked_trades(books, money):
+            return True
+        is_quarantined = require_asset(books, money).flags & AssetFlag.QUARANTINED
+        if not is_quarantined or not self.place.has(Gate.QUARANTINE_SPARES_COVER):
+            return False
+        short = (key[37:69] for key, _ in books.rows(Net, self._nets) if self.room(key[21:69]) < 0)
+        return any(not has_defaulted(books, self.market, account) for account in short)
 
     def set_short(self, position: bytes, on: bool) -> None:
         self.books.put(Short, Short.key(self.market.id, position), Short() if on else None)

@@ -2,7 +2,8 @@
 
 Final and locked trades stand. Every other agreed trade among members in which it delivers is cancelled and valued at
 published prices: a creditor's claim is its lost receipts less its deliveries, over all its trades with the member.
-Under a central counterparty the other sides remain open, and the central counterparty holds the claim.
+Under a central counterparty the other sides remain open, and the central counterparty holds the claim. Claims
+that the cover does not pay become obligations, and so do the gains of counterparties.
 
 Every open instruction has a scheduled task, so the close-out scans the task queue in batches.
 """
@@ -12,21 +13,31 @@ from __future__ import annotations
 from dataclasses import dataclass
 from fractions import Fraction
 from itertools import islice
-from typing import ClassVar, Final
+from typing import ClassVar
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import calendar_key
-from p2pledger.ledger.market.conditions.markets import MarketRow, member_of
+from p2pledger.ledger.market.conditions.markets import DEFAULT_KIND, MarketRow, default_id, has_defaulted, member_of
 from p2pledger.ledger.market.features.netting.cover import (
     Debt,
     Prices,
     add_debt,
+    debt_of,
     end_membership,
     order_on_cover,
     share_cover,
 )
 from p2pledger.ledger.market.features.netting.cycles import piece_of
-from p2pledger.ledger.market.features.netting.novation import Trade, is_among_members, is_guaranteed, novate
+from p2pledger.ledger.market.features.netting.debts import carry, recall_claims
+from p2pledger.ledger.market.features.netting.guarantees import (
+    CLOSED_OUT,
+    account_facing,
+    has_sides,
+    novate_within_caps,
+    replacement_cost,
+    set_cost,
+)
+from p2pledger.ledger.market.features.netting.novation import Trade, is_among_members
 from p2pledger.ledger.market.features.settlement.agreement import close
 from p2pledger.ledger.market.features.settlement.rows import (
     NEVER,
@@ -39,13 +50,11 @@ from p2pledger.ledger.market.features.settlement.rows import (
 from p2pledger.ledger.market.holdings.due import Due, DueKind
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.netting import DeclareDefault
-from p2pledger.primitives.names import object_id
 
 __all__ = ["CLOSED_OUT", "DefaultRow", "advance_default", "close_out", "default_id", "require_default", "waiting_trade"]
-
-CLOSED_OUT: Final = "closed out after the default of a member"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +62,7 @@ class DefaultRow(PartRow):
     """Under ``default_id``. ``unpriced`` counts trades that gave no claim because an asset never had a price."""
 
     table: ClassVar[Table] = Table.NETTING
-    kind: ClassVar[int] = 10
+    kind: ClassVar[int] = DEFAULT_KIND
 
     market: str
     account: bytes
@@ -62,10 +71,6 @@ class DefaultRow(PartRow):
     closed_out: int = 0
     unpriced: int = 0
     cursor: bytes = b""
-
-
-def default_id(market: MarketRow, account: bytes) -> bytes:
-    return object_id(DeclareDefault.code, account, market.id)
 
 
 def require_default(books: Books, identifier: bytes) -> DefaultRow:
@@ -87,13 +92,15 @@ def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | No
 
 def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> bool:
     """Closes a trade out if a member in default gives in it. Returns whether it did."""
-    for leg in trade.legs:
-        member = member_of(books, market, leg.giver)
-        if member is not None and member.is_in_default:
-            debtor = leg.giver
-            break
-    else:
+    failed = [leg.giver for leg in trade.legs if _is_in_default(books, market, leg.giver)]
+    if not failed:
         return False
+    debtor, debts_stay = failed[0], place.has(Gate.CLEARING_DEBTS_STAY)
+    if debts_stay:
+        # All trades between two failed members are netted in the close-out that runs first.
+        failed += [leg.taker for leg in trade.legs if _is_in_default(books, market, leg.taker)]
+        defaults = {default_id(market, account): account for account in failed}
+        debtor = defaults[min(defaults, key=lambda each: (require_default(books, each).declared.time_ms, each))]
     if trade.row.affirmed != trade.row.participants or not is_among_members(books, market, trade.legs):
         return False
     identifier = default_id(market, debtor)
@@ -101,15 +108,25 @@ def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade
     is_priced = True
     # A trade that was made later gives no claim: the member could hand its cover to a friend.
     if trade.row.entry.height <= default.declared.height:
-        if is_guaranteed(books, market, trade.legs):
-            for side in novate(books, market, trade).values():
+        prices = Prices(books, market, default.declared.time_ms)
+        if sides := novate_within_caps(books, place, market, trade, prices):
+            for side in sides.values():
                 close_out(books, place, market, side)
             return True
+        if debts_stay and account_facing(market, trade.legs) == debtor:
+            if replacement_cost(prices, trade.legs, debtor) is None:
+                return False  # It stays open until it settles or has a price.
+            set_cost(books, market, debtor, trade.identifier, None)
         is_priced = _note_claims(books, place, market, trade, default)
     close(books, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
     default = replace(default, closed_out=default.closed_out + 1, unpriced=default.unpriced + (not is_priced))
     books.put(DefaultRow, DefaultRow.key(identifier), default)
     return True
+
+
+def _is_in_default(books: Books, market: MarketRow, account: bytes) -> bool:
+    member = member_of(books, market, account)
+    return member is not None and member.is_in_default
 
 
 def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
@@ -133,7 +150,7 @@ def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Tr
         if other == market.central_counterparty or member_of(books, market, other):
             note(debtor, other, int(owed))
             # Where both have failed, the trade is closed out once and counts for both.
-            if (member := member_of(books, market, other)) and member.is_in_default:
+            if not place.has(Gate.CLEARING_DEBTS_STAY) and _is_in_default(books, market, other):
                 note(other, debtor, -int(owed))
     return True
 
@@ -150,10 +167,29 @@ def advance_default(books: Books, place: BlockContext, market: MarketRow, identi
         if cost >= budget:
             books.put(DefaultRow, DefaultRow.key(identifier), replace(require_default(books, identifier), cursor=key))
             return cost
+    debts_stay = place.has(Gate.CLEARING_DEBTS_STAY)
+    if debts_stay:
+        recall_claims(books, market, row.account)
     debts = books.rows(Debt, Debt.prefix(market.id, row.account))
     claims = {key[49:]: max(0, debt.loss - debt.unsecured) for key, debt in debts}
     cost += share_cover(books, place, market, row.account, claims, Prices(books, market, row.declared.time_ms))
-    end_membership(books, place, market, row.account, 0)
+    is_owing = debts_stay and _carry_balances(books, place, market, row.account)
+    end_membership(books, place, market, row.account, 0, keeps_cover=is_owing)
     ended = replace(require_default(books, identifier), ended=Moment(place.height, place.time_ms), cursor=b"")
     books.put(DefaultRow, DefaultRow.key(identifier), ended)
     return cost
+
+
+def _carry_balances(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> bool:
+    """Turn the balances of a close-out into obligations. Return whether the rest of the cover still secures a debt."""
+    is_owing = has_sides(books, market, account)
+    for key, debt in list(books.rows(Debt, Debt.prefix(market.id, account))):
+        other = key[49:]
+        is_owing |= debt.balance > debt.unsecured
+        if debt.balance < 0 and _is_in_default(books, market, other):
+            # The gain is a claim on the other's cover. A close-out begun under earlier rules has recorded some of it.
+            add_debt(books, market, other, account, max(0, -debt.balance - debt_of(books, market, other, account).loss))
+            books.put(Debt, key, replace(debt, carried_gain=min(debt.carried_gain - debt.balance, U64_MAX)))
+        elif debt.balance > 0 or not has_defaulted(books, market, other):
+            carry(books, place, market, account, other, debt.balance)
+    return is_owing

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.ledger.market.conditions.markets import MarketRow, Member, market_key_of
+from p2pledger.ledger.market.conditions.markets import MarketRow, Member, WrittenOff, market_key_of
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
@@ -16,6 +16,7 @@ from p2pledger.ledger.market.features.netting.closing import close_cycle, close_
 from p2pledger.ledger.market.features.netting.cover import Debt
 from p2pledger.ledger.market.features.netting.cycles import Brings, CycleRow, Entry, Gives, Net, Short
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
+from p2pledger.ledger.market.features.netting.guarantees import Guarantee, GuaranteeSum, review_guarantee
 from p2pledger.ledger.market.features.netting.invariants import check_netting
 from p2pledger.ledger.market.features.netting.rules import RULES
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -35,13 +36,28 @@ _CYCLE: Final = (_MARKET, Number("cycle", 0, 2**32 - 1))
 
 NETTING: Final = Feature(
     name="netting",
-    rows=(MarketRow, Member, CycleRow, Net, Entry, Short, Gives, Brings, Debt, DefaultRow),
+    rows=(
+        MarketRow,
+        Member,
+        CycleRow,
+        Net,
+        Entry,
+        Short,
+        Gives,
+        Brings,
+        Debt,
+        DefaultRow,
+        Guarantee,
+        GuaranteeSum,
+        WrittenOff,
+    ),
     rules=RULES,
     scheduled_tasks={
         DueKind.SETTLE: settle_or_net,
         DueKind.RECYCLE: settle_or_net,
         DueKind.CYCLE: close_cycle,
         DueKind.DEFAULT: close_out_member,
+        DueKind.REVIEW_GUARANTEE: review_guarantee,
     },
     views=(
         View("netting", views.netting, (_MARKET,), Tells.OWN),

@@ -8,11 +8,16 @@ from collections.abc import Iterator
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
 from p2pledger.ledger.market.features.netting.cycles import Net, cycle_id
+from p2pledger.ledger.market.features.netting.guarantees import Guarantee, GuaranteeSum
 
 
 def check_netting(state: Readable) -> Iterator[str]:
-    """Check each market's count of members, and that the nets of its newest cycle sum to zero in each asset."""
-    books = Books(state)
+    """Check the sums of guarantees, each market's count of members, and that its newest nets sum to zero."""
+    books, costs = Books(state), Counter[bytes]()
+    for key, guarantee in books.rows(Guarantee):
+        costs[key[1:49]] += guarantee.cost
+    if costs != Counter({key[1:49]: int.from_bytes(row.total, "big") for key, row in books.rows(GuaranteeSum)}):
+        yield "an exposure of a central counterparty is not the sum of its guarantees"
     for _, market in books.rows(MarketRow):
         if market.members != sum(1 for _ in books.rows(Member, Member.prefix(market.id))):
             yield f"market {market.name} has miscounted its members"

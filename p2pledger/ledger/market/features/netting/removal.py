@@ -10,16 +10,22 @@ general problem is NP-hard, so beyond that the search stops after 24 attempts fo
 
 An excluded instruction is *gridlocked* if it depends on a removed one that in turn depends on it, directly or
 indirectly.
+
+An account is *excused* if it could have met its nets had no instruction been removed. It pays no penalty.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.ledger.market.features.netting.admission import enter, withdraw_promises
-from p2pledger.ledger.market.features.netting.cycles import Cycle, Entry, Phase, effect_of, rank_of
-from p2pledger.ledger.market.features.netting.novation import Trade, is_guaranteed, novate
+from p2pledger.ledger.market.features.netting.admission import enter, novate_in, withdraw_promises
+from p2pledger.ledger.market.features.netting.cycles import STOPPED, Cycle, Entry, Phase, effect_of, rank_of
+from p2pledger.ledger.market.features.netting.novation import Trade, is_guaranteed
+from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
+from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.ledger.market.features.settlement.rows import require_instruction
+from p2pledger.ledger.rule import require_asset
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["remove", "restore"]
@@ -43,6 +49,7 @@ def remove(cycle: Cycle) -> None:
             continue
         rank = _own_side(cycle, cycle.newest_giving(position), position[16:])
         _set_removed(cycle, rank, True)
+        cycle.return_committed(rank[8:])
         entry = cycle.entry(rank)
         cycle.put_entry(rank, replace(entry, short_leg=_leg_from(entry, position)))
         for other, amount in effect_of(entry.legs).items():
@@ -56,16 +63,17 @@ def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     if not is_guaranteed(books, cycle.market, entry.legs):
         return rank
     mark, before = books.mark(), cycle.row
+    cycle.return_committed(rank[8:])
     cycle.add(entry.legs, -1)
     cycle.index(rank, entry, False)
     cycle.put_entry(rank, None)
     withdraw_promises(books, entry.legs)
     cycle.row = replace(before, entered=before.entered - 1, novated=before.novated + 1)
     cycle.cost += 2 * len(entry.legs)
-    sides = novate(books, cycle.market, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs))
-    if all(enter(cycle, side) for side in sides.values()):
+    sides = novate_in(cycle, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs))
+    if sides and all(enter(cycle, side) for side in sides.values()):
         return rank_of(sides[account].identifier, sides[account].row)
-    books.back_to(mark)  # The central counterparty may not hold the asset.
+    books.back_to(mark)  # A cap forbids the novation, or the central counterparty may not hold the asset.
     cycle.row = before
     return rank
 
@@ -108,17 +116,43 @@ def restore(cycle: Cycle) -> None:
             position = search.first_short(search.effect(rank))
             assert position is not None, "an instruction that lacks nothing fits"
             is_gridlocked = search.waits_for_itself(rank)
-            cycle.put_entry(rank, Entry(found.legs, True, _leg_from(found, position), is_gridlocked))
+            entry = Entry(found.legs, True, _leg_from(found, position), is_gridlocked)
+            if cycle.place.has(Gate.NO_KNOCK_ON_PENALTIES):
+                entry = _with_fault(cycle, entry, search.effect(rank))
+            cycle.put_entry(rank, entry)
             cycle.row = replace(cycle.row, gridlocked=cycle.row.gridlocked + is_gridlocked)
         if cycle.is_spent:
             return
+
+
+def _with_fault(cycle: Cycle, entry: Entry, effect: dict[bytes, int]) -> Entry:
+    """Return a removed entry with its excused accounts. Its short leg is that of an account at fault, if any."""
+    short = [position for position, amount in effect.items() if amount < 0 and cycle.room(position) + amount < 0]
+    unfunded = {position[16:] for position in effect if not _is_funded(cycle, position)}
+    unfunded.add(cycle.market.central_counterparty)  # It answers for the other side.
+    at_fault = [position for position in short if position[16:] in unfunded]
+    excused = tuple(dict.fromkeys(position[16:] for position in short if position[16:] not in unfunded))
+    return replace(entry, short_leg=_leg_from(entry, (at_fault or short)[0]), excused=excused)
+
+
+def _is_funded(cycle: Cycle, position: bytes) -> bool:
+    """Return whether a position could meet its net if nothing were removed. Nobody can fund a stopped asset."""
+    books, net, asset, account = cycle.books, cycle.net(position), position[:16], position[16:]
+    missing = net.removed_gives - net.removed_takes - cycle.room(position)
+    if missing > 0 and net.removed_takes:
+        for key, row in books.rows(CommitmentRow, CommitmentRow.prefix(account, asset)):
+            missing -= min(row.used, Position(account, asset, key[49:]).units(books, row))
+    return missing <= 0 or bool(require_asset(books, asset).flags & STOPPED)
 
 
 def _bring_back(cycle: Cycle, group: list[bytes]) -> None:
     mark, before = cycle.books.mark(), cycle.row
     for rank in group:
         _set_removed(cycle, rank, False)
-    if not all(cycle.pay_in(leg.asset + leg.giver) for rank in group for leg in cycle.entry(rank).legs):
+    is_paid = not cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE) or all(
+        cycle.pay_in_committed(rank[8:], require_instruction(cycle.books, rank[8:])) for rank in group
+    )
+    if not is_paid or not all(cycle.pay_in(leg.asset + leg.giver) for rank in group for leg in cycle.entry(rank).legs):
         cycle.books.back_to(mark)
         cycle.row = before
 
@@ -134,8 +168,14 @@ class _Search:
         self._tries = 0
 
     def effect(self, rank: bytes) -> dict[bytes, int]:
+        """Return the change in each position's room. Committed units return to the cycle with their trade."""
         if rank not in self._effects:
-            self._effects[rank] = effect_of(self._cycle.entry(rank).legs)
+            books, identifier = self._cycle.books, rank[8:]
+            effect = self._effects[rank] = effect_of(self._cycle.entry(rank).legs)
+            if self._cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE):
+                committed = committed_to(books, identifier, require_instruction(books, identifier))
+                for (giver, asset), amount in committed.items():
+                    effect[asset + giver] += amount
         return self._effects[rank]
 
     def first_short(self, effect: dict[bytes, int]) -> bytes | None:

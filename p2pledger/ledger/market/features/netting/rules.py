@@ -18,19 +18,21 @@ from p2pledger.ledger.market.conditions.markets import (
     next_cycle_ms,
     operator_of,
 )
-from p2pledger.ledger.market.conditions.money import require_not_held
 from p2pledger.ledger.market.conditions.orders import name_of
 from p2pledger.ledger.market.conditions.valuation import is_haircut
 from p2pledger.ledger.market.features.netting.closing import begin_closing
-from p2pledger.ledger.market.features.netting.cover import Prices, cover_of, end_membership, order_on_cover
+from p2pledger.ledger.market.features.netting.cover import Debt, Prices, cover_of, end_membership, order_on_cover
 from p2pledger.ledger.market.features.netting.cycles import Cycle, CycleRow, cycle_id
+from p2pledger.ledger.market.features.netting.debts import has_unpaid_claims
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow, default_id
+from p2pledger.ledger.market.features.netting.guarantees import exposure_to, has_sides, review_sides
 from p2pledger.ledger.market.features.settlement.rows import Moment
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import (
     CloseCycle,
@@ -82,13 +84,20 @@ def _require_covered(books: Books, place: BlockContext, market: MarketRow, accou
     raise Refused(Reason.CAP_WITHOUT_COVER, f"{amount} {asset_text(market.money)} of cover is missing")
 
 
+def _require_paid_up(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> None:
+    """Review an account's sides, and refuse if it has an unpaid clearing debt."""
+    review_sides(books, place, market, account)
+    _require(not has_unpaid_claims(books, market, account), "the cover secures unpaid debts")
+
+
 class SetNettingRule:
     """Says how the instructions of a market settle.
 
     who may     who made the market's calendar
     signed by   by; the central counterparty, if one is named
     needs       times within the calendar's hours; a money for cash netting, cover or a central counterparty; publishers
-                for eligible assets; to change more than the times: no members, and nothing in the cycle
+                for eligible assets; to change more than the times: no members, nothing in the cycle, and no open
+                trade with the central counterparty; to change the money: no recorded losses
     changes     the terms, and their version unless only the times change; an instruction that waits keeps its time
     refuses     not_permitted, unknown_calendar, unknown_asset, unknown_account, bad_netting
     """
@@ -123,6 +132,10 @@ class SetNettingRule:
             if replace(before, times=market.times) != market:
                 _require(not before.members, "only the times can change while the market has members")
                 _require(not Cycle(books, place, before).row.due_ms, f"cycle {before.cycle} has to close first")
+                if place.has(Gate.CLEARING_DEBTS_STAY):
+                    _require(not has_sides(books, before), "trades with the central counterparty are open")
+                    has_losses = any(books.rows(Debt, Debt.prefix(market.id)))
+                    _require(market.money == before.money or not has_losses, "losses are recorded in its money")
                 market = replace(market, terms=before.terms + 1)
         books.put(MarketRow, MarketRow.key(market.id), market)
 
@@ -153,7 +166,8 @@ class JoinMarketRule:
     who may     everybody for an own account that has never been in default there
     signed by   account; the market's central counterparty, else who made its calendar
     needs       the market's money and the version of its terms; cover that is worth the cap; a cap that is not below
-                what the member owes; at most 1,024 members; of a new member, no order over its cover
+                what the member owes, and is not lowered below the central counterparty's exposure; at most 1,024
+                members; of a new member, no order over its cover
     changes     the membership and its cap
     refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting, cap_without_cover, order_stops
     """
@@ -173,8 +187,12 @@ class JoinMarketRule:
         if market.mode is NettingMode.CASH:
             debit = -Cycle(books, place, market).net(market.money + account).net
             _require(debit <= operation.cap, "the member owes more than this cap")
+        member = member_of(books, market, account)
+        if member is not None and operation.cap < member.cap and place.has(Gate.GUARANTEE_WITHIN_CAP):
+            review_sides(books, place, market, account)
+            _require(exposure_to(books, market, account) <= operation.cap, "the member owes more than this cap")
         _require_covered(books, place, market, account, operation.cap)
-        if member_of(books, market, account) is None:
+        if member is None:
             if order := order_on_cover(books, place, market, account):
                 raise Refused(Reason.ORDER_STOPS, name_of(order[1]))
             _require(market.members < MOST_MEMBERS, f"a market has at most {MOST_MEMBERS} members")
@@ -209,7 +227,8 @@ class WithdrawCoverRule:
 
     who may     everybody for an own account
     signed by   account
-    needs       of a member: that it is not in default, and that the rest is worth its cap
+    needs       no unpaid clearing debt; of a member: that it is not in default, and that the rest is worth its cap and
+                the central counterparty's exposure; of others: no open trade with the central counterparty
     changes     the units move from pledged to free
     refuses     unknown_calendar, bad_netting, not_permitted, zero_amount, unknown_asset, insufficient_encumbered,
                 cap_without_cover
@@ -222,9 +241,15 @@ class WithdrawCoverRule:
         account, asset, amount, code = operation.account, operation.asset, operation.amount, operation.code
         market = _require_market(books, operation.market)
         permissions.require(books, place, account, code)
+        exposure = 0
+        if place.has(Gate.GUARANTEE_WITHIN_CAP):
+            _require_paid_up(books, place, market, account)
+            exposure = exposure_to(books, market, account)
         move(books, place, Movement(asset, account, market.cover_spot, account, FREE_SPOT, amount, Cause.RETURN, code))
         if member_of(books, market, account) is not None:
-            _require_covered(books, place, market, account, _require_member(books, market, account).cap)
+            _require_covered(books, place, market, account, max(exposure, _require_member(books, market, account).cap))
+        else:
+            _require(not has_sides(books, market, account), "trades with the central counterparty are open")
 
 
 class CloseCycleRule:
@@ -252,8 +277,8 @@ class CloseCycleRule:
             day
         ):
             raise Refused(Reason.WRONG_TIME, f"outside the hours of {calendar.title}")
-        if market.mode is NettingMode.CASH:
-            require_not_held(books, market.money)
+        if market.mode is NettingMode.CASH and cycle.is_held():
+            raise Refused(Reason.QUARANTINED, f"quarantine of {asset_text(market.money)}")
         begin_closing(cycle, next_cycle_ms(books, calendar, day, place.time_ms))
         cycle.save()
 
@@ -264,8 +289,8 @@ class DeclareDefaultRule:
     who may     the market's central counterparty, else who made its calendar
     signed by   the same
     needs       a member that is not in default yet
-    changes     as due work: its open trades with members are closed out, its creditors share its cover, the rest of
-                the cover returns, and its membership ends
+    changes     as due work: its open trades with members are closed out, its creditors share its cover, unpaid
+                claims and gains become obligations, surplus cover returns, and its membership ends
     refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting
     """
 
@@ -287,7 +312,8 @@ class LeaveMarketRule:
 
     who may     a member that is not in default
     signed by   account; the market's central counterparty, else who made its calendar
-    needs       no cash owed or due in the open cycle; no cycle that is closing
+    needs       no cash owed or due in the open cycle; no cycle that is closing; no unpaid clearing debt; no open trade
+                with the central counterparty
     changes     the membership ends, and the cover returns
     refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting
     """
@@ -303,6 +329,9 @@ class LeaveMarketRule:
         cycle = Cycle(books, place, market)
         is_square = not cycle.is_closing and not cycle.net(market.money + account).net
         _require(is_square, f"cycle {market.cycle} has to close first")
+        if place.has(Gate.GUARANTEE_WITHIN_CAP):
+            _require_paid_up(books, place, market, account)
+            _require(not has_sides(books, market, account), "trades with the central counterparty are open")
         end_membership(books, place, market, account, operation.code)
 
 

@@ -24,7 +24,9 @@ from p2pledger.ledger.market.conditions.markets import (
 from p2pledger.ledger.market.features.netting.admission import enter, is_nettable
 from p2pledger.ledger.market.features.netting.cover import Debt, Prices
 from p2pledger.ledger.market.features.netting.cycles import Cycle, CycleRow, Entry, Net, Phase, cycle_id
+from p2pledger.ledger.market.features.netting.debts import collected, open_gain
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow, default_id, waiting_trade
+from p2pledger.ledger.market.features.netting.guarantees import exposure_to
 from p2pledger.ledger.market.features.settlement.rows import (
     NEVER,
     require_instruction,
@@ -32,6 +34,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 from p2pledger.ledger.market.holdings.due import Due
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode
@@ -91,7 +94,7 @@ def _forecast(read: Reading, market: MarketRow, accounts: set[bytes] | None = No
             if trade is None or (accounts and not any(accounts & {leg.giver, leg.taker} for leg in trade.legs)):
                 continue
             if is_nettable(books, place, trade):
-                enter(cycle, trade)
+                enter(cycle, trade, is_forecast=True)
         cycle.save()
     return cycle
 
@@ -131,6 +134,8 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
         account = key[17:49]
         if _may_read(read, market, account):
             owes = max(0, -cycle.net(market.money + account).net) if market.mode is NettingMode.CASH else 0
+            if Gate.GUARANTEE_WITHIN_CAP.applies(read.place.rules_version):
+                owes = min(owes + exposure_to(books, market, account), U64_MAX)
             cover = min(prices.cover_value(account), U64_MAX)
             members.append(MemberLine(account, member.cap, cover, owes, member.is_in_default))
     is_gross = market.mode is NettingMode.GROSS
@@ -193,13 +198,20 @@ def cycle_legs(read: Reading, fields: Fields) -> CycleLegs:
     return CycleLegs(market.name, line, tuple(lines), b"")
 
 
+def _loss_line(books: Books, market: MarketRow, member: bytes, creditor: bytes, debt: Debt) -> LossLine:
+    net = debt.owed - debt.owes + debt.carried_gain
+    recovered = debt.recovered + collected(books, market, member, creditor)
+    owes = max(0, -net) + open_gain(books, market, member, creditor)
+    return LossLine(creditor, *[min(max(0, each), U64_MAX) for each in (net, recovered, net - recovered, owes)])
+
+
 def losses(read: Reading, fields: Fields) -> Losses:
     """The claims on a member that did not pay or is in default. A creditor reads its own."""
     books, market, member = read.books, _market(read, fields), fields.binary("member", 32)
     read.require_account(member)
     reads_all = read.scope.may_read_any((member, operator_of(books, market)))
     lines = [
-        LossLine(key[49:], max(0, debt.owed - debt.owes), debt.recovered, debt.loss, max(0, debt.owes - debt.owed))
+        _loss_line(books, market, member, key[49:], debt)
         for key, debt in books.rows(Debt, Debt.prefix(market.id, member))
         if reads_all or read.scope.may_read(key[49:])
     ]

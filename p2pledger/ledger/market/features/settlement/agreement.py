@@ -25,10 +25,11 @@ sync.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
-from p2pledger.ledger.market.conditions.markets import first_attempt_ms
+from p2pledger.ledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
 from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.features.settlement import matching
@@ -56,6 +57,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset, shortened
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
 from p2pledger.primitives.names import AssetKind
@@ -70,6 +72,8 @@ __all__ = [
     "take_legs",
     "with_participant",
 ]
+
+IN_DEFAULT: Final = "an account has defaulted in this market"
 
 
 def take_legs(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[Leg]) -> None:
@@ -136,6 +140,10 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
         settle_from_ms=calendar.opening_ms(day),
         calendar_version=calendar.version,
     )
+    if names_defaulter(books, place, identifier, row):
+        # A status, not a refusal: a venue's other trades in the same transaction stand.
+        close(books, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
+        return
     if row.origin is Origin.VENUE:
         if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
             row = _without_authority(books, identifier, row)
@@ -158,6 +166,15 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
         reason = IsoReason(text)
         books.put(InstructionRow, other, replace(require_instruction(books, other), reason=reason))
     put_instruction(books, identifier, replace(row, reason=reason))
+
+
+def names_defaulter(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Return whether an account that delivers or receives in an instruction has defaulted in its market."""
+    market = market_of(books, row.calendar) if place.has(Gate.NO_TRADES_AFTER_DEFAULT) else None
+    if market is None:
+        return False
+    accounts = {account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)}
+    return any(has_defaulted(books, market, account) for account in sorted(accounts))
 
 
 def _without_authority(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:

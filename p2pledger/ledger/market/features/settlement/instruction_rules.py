@@ -16,9 +16,11 @@ from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import has_role, same_party
 from p2pledger.ledger.market.features.settlement import matching
 from p2pledger.ledger.market.features.settlement.agreement import (
+    IN_DEFAULT,
     close,
     match_if_all_agree,
     match_instruction,
+    names_defaulter,
     statement_of,
     take_legs,
     with_participant,
@@ -73,7 +75,8 @@ class InstructRule:
     signed by   by
     needs       an unused salt; a counterparty that is not by; a settlement day to come; legs between existing accounts
     changes     the instruction, its legs, its participants, its item in the queue; with all legs there it is accepted,
-                and matched with a waiting instruction of the counterparty, if one says the same
+                and matched with a waiting instruction of the counterparty, if one says the same; it is rejected if an
+                account in its legs has defaulted in its market
     refuses     not_permitted, expelled, identifier_used, unknown_account, self_trade, unknown_calendar,
                 bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
                 venue_off, over_limit
@@ -160,7 +163,7 @@ class AffirmRule:
     needs       an accepted instruction that is not locked; the digest over its days and all of its legs
     changes     the participant's row; the instruction is matched if this was the agreement that it waited for
     refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable, bad_legs,
-                expelled, over_limit
+                bad_netting, expelled, over_limit
     """
 
     def must_sign(self, books: Books, operation: Affirm) -> Iterator[bytes]:
@@ -175,6 +178,8 @@ class AffirmRule:
             raise Refused(Reason.BAD_LEGS)
         if said.affirmed:
             return
+        if names_defaulter(books, place, identifier, row):
+            raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
         if row.matched is not Matched.MATCHED:
             require_unexpelled(books, [row.by])
         books.put(AffirmationRow, affirmation_key(identifier, operation.account), replace(said, affirmed=True))

@@ -5,6 +5,8 @@
     it is matched and all have affirmed  its legs use limits                                   use_limits
     it is split or replaced              the new instructions inherit its usage                pass_credit
     just before its units are taken      its committed units become free units                 draw_commitments
+    it enters a netting cycle            the same, and the amounts are recorded                draw_for_cycle
+    the cycle removes it                 those units are committed again                       recommit
     it settles or is cancelled           its remaining usage is released                       free_credit
 
 Limits are used only after all consent; otherwise a stranger's instruction could exhaust a credit line. Each leg records
@@ -32,8 +34,11 @@ from p2pledger.ledger.market.features.settlement.rows import (
     legs_of,
     require_participant,
 )
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
-from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.move import move
+from p2pledger.ledger.rule import BlockContext, Refused, require_room
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -64,6 +69,8 @@ class UseRow(PartRow):
     limits: tuple[int, ...] = (0,) * len(_KINDS)
     counted_for: Annotated[tuple[bytes, ...], since(4)] = ()
     """Of a leg that has taken this over: giver, taker and venue of the first one. The core leaves such rows alone."""
+    drawn: Annotated[int, since(5)] = 0
+    """Committed units that a closing cycle has taken. If it removes the trade, they are committed again."""
 
     def sides(self, row: InstructionRow, leg: LegRow) -> tuple[bytes, ...]:
         """The giver, the taker and the venue whose counters it uses."""
@@ -74,7 +81,9 @@ _NO_USE: Final = UseRow()
 
 
 def _put_use(books: Books, identifier: bytes, index: int, use: UseRow) -> None:
-    books.put(UseRow, UseRow.key(leg_key(identifier, index)), use if use.committed or any(use.limits) else None)
+    books.put(
+        UseRow, UseRow.key(leg_key(identifier, index)), use if use.committed or use.drawn or any(use.limits) else None
+    )
 
 
 def _uses(books: Books, identifier: bytes) -> list[tuple[int, LegRow, UseRow]]:
@@ -204,6 +213,47 @@ def draw_commitments(books: Books, place: BlockContext, identifier: bytes, row: 
             _put_use(books, identifier, index, replace(use, committed=0))
             there = min(use.committed, position.units(books, commitment))
             position.give_back(books, place, commitment, there, operation)
+
+
+def draw_for_cycle(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> dict[bytes, int]:
+    """As ``draw_commitments``, but reversible. Returns the units by asset and giver (48 bytes)."""
+    for index, leg, use in _uses(books, identifier):
+        if use.committed:
+            position, commitment = _position_for(books, row, leg, use)
+            there = min(use.committed, position.units(books, commitment))
+            position.write(books, _freed(commitment, use.committed))
+            _put_use(books, identifier, index, replace(use, committed=0, drawn=there))
+            position.give_back(books, place, commitment, there, 0)
+    return drawn_for_cycle(books, identifier)
+
+
+def drawn_for_cycle(books: Books, identifier: bytes) -> dict[bytes, int]:
+    """Return the committed units that a cycle has taken for a trade, by asset and giver (48 bytes)."""
+    found: dict[bytes, int] = {}
+    for _, leg, use in _uses(books, identifier):
+        if use.drawn:
+            found[leg.asset + leg.giver] = found.get(leg.asset + leg.giver, 0) + use.drawn
+    return found
+
+
+def recommit(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Reverses ``draw_for_cycle`` once the units are free again, unless a regulatory order has reached them."""
+    for index, leg, use in _uses(books, identifier):
+        if use.drawn:
+            position, commitment = _position_for(books, row, leg, use)
+            mark, amount = books.mark(), use.drawn
+            try:
+                # This is no new use, so a quarantine or suspension that began during the close does not stop it.
+                back = Movement(
+                    leg.asset, leg.giver, FREE_SPOT, leg.giver, commitment.spot, amount, Cause.SETTLEMENT, 0
+                )
+                require_room(commitment.used, amount)
+                move(books, place, back)
+            except Refused:
+                books.back_to(mark)
+                amount = 0
+            position.write(books, replace(_used(commitment, amount), freed=max(0, commitment.freed - amount)))
+            _put_use(books, identifier, index, replace(use, committed=amount, drawn=0))
 
 
 def free_credit(books: Books, identifier: bytes, row: InstructionRow) -> None:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.calendars import calendar_key, require_calendar
-from p2pledger.ledger.market.conditions.markets import market_of, member_of
+from p2pledger.ledger.market.conditions.markets import has_defaulted, market_of, member_of
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.features.settlement.agreement import close, with_participant
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to, pass_credit
@@ -43,6 +43,7 @@ from p2pledger.ledger.market.features.settlement.settling import settle_part
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.ledger.tables import instrument_of
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import AllocateBlock, AllowPartial, AuthorisePenalties, SetFailRules, SettlePart
 from p2pledger.primitives.names import AssetKind, asset_text
@@ -211,6 +212,12 @@ class AllocateBlockRule:
             raise Refused(Reason.BAD_PART, "a block is allocated before the ledger tries to settle it")
         rest = trade_of(books, identifier, row, operation.asset)
         self._judge(books, operation, identifier, row, rest)
+        if (market := market_of(books, row.calendar)) is not None:
+            accounts = [*rest.sides, *[each.account for each in operation.allocations]]
+            if place.has(Gate.NO_TRADES_AFTER_DEFAULT) and any(has_defaulted(books, market, x) for x in accounts):
+                raise Refused(Reason.BAD_PART, "a side is in default")
+            if place.has(Gate.GUARANTEE_WITHIN_CAP) and row.by == market.central_counterparty and row.by in rest.sides:
+                raise Refused(Reason.BAD_PART, "the central counterparty's trades are not allocated")
         pieces = books.row(Pieces, Pieces.key(identifier)) or Pieces()
         reason = waiting_reason(require_calendar(books, row.calendar), row, place.time_ms)
         for number, allocation in enumerate(operation.allocations, pieces.parts + 1):
