@@ -84,7 +84,7 @@ def replay(recording: Recording, executor: str) -> list[str]:
     return failures
 
 
-@pytest.mark.parametrize("executor", EXECUTORS)
+@pytest.mark.parametrize("executor", ["compiled", "reference", pytest.param("python", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("size", ["quick", pytest.param("long", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("release", RELEASES)
 def test_recorded_chains_replay_to_their_receipts_and_roots(release: str, size: str, executor: str) -> None:

@@ -178,7 +178,7 @@ def read_logs(paths):
                     continue  # The test had patched a rule.
                 known[network_id, after, header.height, header.protocol_version] = node
                 nodes[node] = node
-                if name not in ends or header.height >= len(ends[name].path()):
+                if name not in ends or header.height > len(ends[name].path()):
                     ends[name] = node
                 if header.protocol_version == FIRST_RULES and parent in promoted and node not in promoted:
                     newest = replace(header, protocol_version=NEWEST_RULES)

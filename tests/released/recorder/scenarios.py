@@ -27,16 +27,52 @@ from p2pledger.primitives.genesis import Money
 from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.contracts import ExerciseContract, PublishValue, SecureContract
+from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
-from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.instruments import (
+    Accredit,
+    Describe,
+    InstrumentStatus,
+    Nature,
+    SetHolderRules,
+    SetStatus,
+)
+from p2pledger.primitives.market.money import Quarantine
+from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import (
+    AccountKind,
+    Allocate,
+    DropPermission,
+    Effect,
+    RegisterAccount,
+    RoleNumber,
+    SetPermission,
+    Tier,
+)
 from p2pledger.primitives.names import AssetKind, account_of_key, asset_id, asset_text
 from p2pledger.primitives.rules import NEWEST_RULES, RULES_VERSIONS, ActivateRules
 from p2pledger.primitives.transactions import OPERATIONS, Define, Issue, Transaction, Transfer
 from p2pledger.primitives.work import COSTS, LEAST_BLOCK_WORK
 from tests.core import form_values
+from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.governance.council import enact
-from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, SHARE, World, account, founded, genesis
+from tests.ledger.market.market_world import (
+    BOND,
+    CASH,
+    DAY_MS,
+    LIMITS,
+    SHARE,
+    World,
+    account,
+    founded,
+    genesis,
+    with_money,
+)
+from tests.ledger.market.netting import house
 from tests.ledger.market.test_contracts import agreed, forward, loan, option
+from tests.ledger.market.test_redemption import called
+from tests.ledger.market.test_servicing import market
 from tests.ledger.market.trading import TODAY, at, calendar, dvp, matched
 from tests.ledger.market.walk import stage
 from tests.ledger.market.walk.room import KINDS as ALL_OPERATIONS
@@ -344,6 +380,93 @@ def test_quick_trades_stay_open_across_both_activations():
     world.rules_version = 4
     world.do(agreed(**loan(maturityDate="2026-09-03")), "alice", "bob")
     run(world, TODAY + 3, 0)
+
+
+# Netting
+
+
+@pytest.mark.parametrize("price", ["0.37", "0.97"])
+@pytest.mark.parametrize(
+    ("mode", "central"), [(NettingMode.CASH, ""), (NettingMode.BOTH, ""), (NettingMode.BOTH, "dealer")]
+)
+def test_quick_cover_pays_two_creditors_at_an_uneven_price(mode, central, price):
+    world = house.house(
+        mode, central=central, alice={BOND: 10}, carol={BOND: 10}, bob={SHARE: 100}, dealer={CASH: 10**4}
+    )
+    house.publish(world, SHARE, "1")
+    house.join(world, "alice", "carol")
+    house.join(world, "bob", cap=8_000, cover={SHARE: 100})
+    house.run(world, at(TODAY, 15))
+    house.trade(world, "alice", "bob", 7, 4_001)
+    house.trade(world, "carol", "bob", 3, 1_999)
+    for day in (TODAY + 1, TODAY + 2):
+        house.publish(world, SHARE, price, day)
+        house.publish(world, BOND, "1.13", day)
+    run(world, TODAY + 2, 0)
+    world.block(world.signed(DeclareDefault(BOB, house.NET), "sse", "dealer"), at_ms=at(TODAY + 2, 9))
+    run(world, TODAY + 4, 0)
+
+
+# The order of guards
+
+
+@pytest.mark.parametrize("rules_version", [RULES_VERSIONS[0], NEWEST_RULES])
+def test_quick_the_first_guard_names_the_refusal(rules_version):
+    """All guards stand in the way of a transfer. They are lifted one by one, in their order."""
+    world = with_money(founded(rules_version=rules_version))
+    csdc, broker, operator = map(account, ("csdc", "broker", "operator"))
+    pool, everybody = world.open("broker", "pool"), ("csdc", "broker", "pool", "issuer", "operator", "pboc", "bob")
+
+    def do(*operations):
+        world.block(*(world.signed(each, *everybody, "icbc", "regulator", "court", "alice") for each in operations))
+
+    def attempt(amount):
+        do(
+            *(
+                each
+                for asset in (BOND, CASH)
+                for each in (Transfer(pool, BOB, asset, amount), Issue(asset, BOB, amount))
+            )
+        )
+
+    freezes = [by_authority(power=Power.FREEZE, account=pool, asset=asset) for asset in (BOND, CASH)]
+    do(
+        RegisterAccount(pool, broker, csdc, Tier.BROKER, AccountKind.OMNIBUS),
+        *(Transfer(ALICE, pool, asset, 500) for asset in (BOND, CASH)),
+        *(Allocate(pool, b"", ALICE, asset, 450) for asset in (BOND, CASH)),
+        *(SetLimit(BOB, BOB, LimitKind.TRUST, asset, 1) for asset in (BOND, CASH) if rules_version == NEWEST_RULES),
+        SetHolderRules(csdc, BOND, ("qualified",)),
+        SetHolderRules(account("icbc"), CASH, ("qualified",)),
+        *freezes,
+        Quarantine(account("pboc"), CASH, True, bytes(32)),
+        SetPermission(operator, "stop", Effect.DENY, RoleNumber.ANYBODY, b"", (Transfer.code, Issue.code)),
+        Accredit(csdc, ISSUER, 0),
+        Describe(csdc, BOND, Nature.NATIVE, "DBFTFB", "", "BOND", "CNY", 0, 1, 0, "CN"),
+    )
+    attempt(60)
+    for lifted in (SetStatus(csdc, BOND, InstrumentStatus.ACTIVE), DropPermission(operator, "stop")):
+        do(lifted)
+        attempt(60)
+    attempt(40)  # The house's own units suffice.
+    for lifted in (
+        [Quarantine(account("pboc"), CASH, False, bytes(32))],
+        map(release, freezes),
+        [SetHolderRules(csdc, BOND, most_holders=9), SetHolderRules(account("icbc"), CASH)],
+    ):
+        do(*lifted)
+        attempt(40)
+    do(by_authority(power=Power.CLAWBACK, account=pool, asset=BOND, target=csdc))
+
+
+def test_quick_an_inactive_bond_has_matured():
+    world = market()
+    world.do(
+        Describe(account("csdc"), BOND, Nature.NATIVE, "DBFTFB", "", "BOND", "CNY", 0, 1, 0, "CN"), "csdc", "issuer"
+    )
+    world.do(Accredit(account("csdc"), ISSUER, 0), "csdc")
+    called(world)
+    run(world, TODAY + 2, 0)
+    world.refuse("inactive", Issue(BOND, BOB, 1), "issuer")
 
 
 # Seeded walks
