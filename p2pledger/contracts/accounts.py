@@ -16,8 +16,10 @@ from p2pledger.contracts.loans import (
     rate_reset,
     redeem,
     reset_by,
+    termination,
 )
 from p2pledger.contracts.running import Contract, Do, Due, Family, Planned, State
+from p2pledger.primitives.chain.versions import Gate
 
 __all__ = ["CLM", "UMP"]
 
@@ -60,6 +62,7 @@ EVENTS: Final[dict[Do, str]] = {
     rate_reset: "RR",
     settlement: "STD",
     maturity: "MD",
+    termination: "TD",
 }
 
 
@@ -106,7 +109,9 @@ CLM = Family(EVENTS, _clm, _beginning)
 
 
 def _ump(contract: Contract) -> Iterator[Planned]:
-    yield from _running(contract, contract.until)
+    terminated = contract.terms.terminationDate if contract.has(Gate.CONTRACT_TERMS_APPLY) else None
+    yield from _running(contract, terminated or contract.until)
+    yield Planned(termination, [terminated])
     for event in contract.observed.events:
         if event.type == "PR":
             yield Planned(movement, [event.time], event.value)

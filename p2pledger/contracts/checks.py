@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
+from p2pledger.contracts.applicability import idle_terms
 from p2pledger.contracts.decimals import ONE, number_text
 from p2pledger.contracts.moments import DAY, moment_text
 from p2pledger.contracts.schedules import CALENDARS
 from p2pledger.contracts.terms import KINDS, Reference, Terms
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 
 __all__ = ["Fault", "faults_of"]
 
@@ -101,17 +103,19 @@ _POSITIVE: Final = (
     "scalingIndexAtContractDealDate",
     "coverageOfCreditEnhancement",
 )
-_ONLY: Final = {
-    "array": ("LAX",),
-    "option": ("OPTNS",),
-    "futures": ("FUTUR",),
-    "xDay": ("CLM", "UMP"),
-    "amortization": ("ANN",),
-    "guaranteed": ("CEG", "CEC"),
-    "notionalPrincipal2": ("FXOUT",),
-    "nominalInterestRate2": ("SWPPV",),
-}
-"""Terms that begin like this do nothing in other types."""
+_BEFORE_MATURITY: Final = (
+    "purchaseDate",
+    "exerciseDate",
+    "cycleAnchorDateOfFee",
+    "cycleAnchorDateOfScalingIndex",
+    "cycleAnchorDateOfInterestCalculationBase",
+    "arrayCycleAnchorDateOfInterestPayment",
+    "arrayCycleAnchorDateOfPrincipalRedemption",
+    "arrayCycleAnchorDateOfRateReset",
+)
+"""Dates that would never be reached after maturity, besides those of ``_ORDER``."""
+_NOT_NEGATIVE: Final = ("delinquencyRate", "periodCap")
+_MAX_FIXING_DAYS: Final = 31
 _HELD: Final = ("initialExchangeDate", "maturityDate", "purchaseDate", "terminationDate")
 
 
@@ -125,7 +129,7 @@ class Fault:
     is_fatal: bool = True
 
 
-def faults_of(terms: Terms) -> Iterator[Fault]:
+def faults_of(terms: Terms, rules_version: int = NEWEST_RULES) -> Iterator[Fault]:
     """All that is wrong with the terms of a contract, but not with those it is built on."""
     type_, given = terms.contractType, terms.given
     if "contractType" not in given:
@@ -148,7 +152,11 @@ def faults_of(terms: Terms) -> Iterator[Fault]:
     if terms.coverageOfCreditEnhancement > ONE:
         yield Fault("coverageOfCreditEnhancement", "is more than all", "70 % is 0.7")
     yield from _lists(terms)
-    yield from _surprises(terms)
+    if Gate.CONTRACT_TERMS_APPLY.applies(rules_version):
+        for idle in idle_terms(terms, given):
+            yield Fault(idle.name, idle.why, "Leave it out", is_fatal=not idle.is_tolerated)
+        yield from _unusable(terms, given)
+    yield from _surprises(terms, given)
 
 
 def _said(name: str, terms: Terms) -> str:
@@ -209,13 +217,50 @@ def _lists(terms: Terms) -> Iterator[Fault]:
                 yield Fault(other, f"has {count} items, and {anchors} has {len(moments)}")
 
 
-def _surprises(terms: Terms) -> Iterator[Fault]:
-    for name in terms.given:
-        types = next((types for begins, types in _ONLY.items() if name.startswith(begins)), None)
-        if types and terms.contractType not in types:
-            yield Fault(name, f"does nothing in {terms.contractType}", "Leave it out", is_fatal=False)
-        if KINDS.get(name) and KINDS[name].name == "rate" and not KINDS[name].is_list and abs(terms.given[name]) > ONE:
-            percent = number_text(terms.given[name] * 100)
+def _unusable(terms: Terms, given: Mapping[str, Any]) -> Iterator[Fault]:
+    """Yield the terms that apply to the type, but cannot be applied with these values."""
+    if "V" in terms.arrayFixedVariable and not terms.marketObjectCodeOfRateReset:
+        yield Fault("marketObjectCodeOfRateReset", "is missing, and arrayFixedVariable V needs it")
+    if terms.feeBasis == "N" and not terms.dayCountConvention:
+        yield Fault("dayCountConvention", "is missing, and feeBasis N needs it")
+    if terms.contractType == "CEG" and terms.cycleOfFee and terms.cycleAnchorDateOfFee is None:
+        yield Fault("cycleAnchorDateOfFee", "is missing, and cycleOfFee needs it")
+    if terms.optionExerciseType == "B":
+        yield Fault("optionExerciseType", "B is not supported: no term lists the exercise dates", "Use E or A")
+    if terms.fixingPeriod and (terms.fixingPeriod.months or terms.fixingPeriod.days > _MAX_FIXING_DAYS):
+        yield Fault("fixingPeriod", f"is not 0 to {_MAX_FIXING_DAYS} business days", "Write it as P2D")
+    if terms.interestCalculationBaseAmount is not None and terms.interestCalculationBaseAmount <= 0:
+        yield Fault("interestCalculationBaseAmount", "is not above zero")
+    yield from (Fault(name, "is below zero") for name in _NOT_NEGATIVE if given.get(name, 0) < 0)
+    if any(amount < 0 for amount in terms.arrayNextPrincipalRedemptionPayment):
+        yield Fault("arrayNextPrincipalRedemptionPayment", "is below zero", "arrayIncreaseDecrease gives the direction")
+    status, maturity = given.get("statusDate", 0), terms.maturityDate
+    if terms.terminationDate is not None and terms.terminationDate <= status:
+        yield Fault("terminationDate", "is not after statusDate, so the contract has ended")
+    if terms.contractType in ("CEG", "CEC") and terms.exerciseAmount and (terms.exerciseDate or 0) > status:
+        yield Fault("exerciseAmount", "is not known before exerciseDate", "Leave it out")
+    for name in _BEFORE_MATURITY:
+        if name in given and maturity is not None:
+            last = max(given[name]) if KINDS[name].is_list else given[name]
+            if last > maturity:
+                yield Fault(name, "is after maturityDate")
+    for name in ("cycleAnchorDateOfPrincipalRedemption", "arrayCycleAnchorDateOfPrincipalRedemption"):
+        if name in given and (min(given[name]) if KINDS[name].is_list else given[name]) < (
+            terms.initialExchangeDate or 0
+        ):
+            yield Fault(name, "is before initialExchangeDate, when nothing is lent yet")
+    roles = _BUILT_ON.get(terms.contractType)
+    for each in terms.contractStructure if roles else ():
+        if roles and each.role not in roles:
+            yield Fault("contractStructure", f"has a {each.role}, which does not apply to {terms.contractType}")
+        elif terms.contractType in ("OPTNS", "FUTUR") and each.terms and not each.terms.marketObjectCode:
+            yield Fault("contractStructure", "has a UDL without marketObjectCode", "Its price is observed by that code")
+
+
+def _surprises(terms: Terms, given: Mapping[str, Any]) -> Iterator[Fault]:
+    for name in given:
+        if KINDS.get(name) and KINDS[name].name == "rate" and not KINDS[name].is_list and abs(given[name]) > ONE:
+            percent = number_text(given[name] * 100)
             yield Fault(name, f"is {percent} % a year", "5 % is 0.05", is_fatal=False)
     if terms.exerciseDate is not None and not terms.exerciseAmount:
         yield Fault("exerciseAmount", "is 0, so what was exercised pays nothing", is_fatal=False)

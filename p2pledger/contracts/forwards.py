@@ -8,6 +8,7 @@ from typing import Final
 from p2pledger.contracts.decimals import times
 from p2pledger.contracts.moments import Cycle
 from p2pledger.contracts.running import Contract, Do, Due, Family, Planned, State
+from p2pledger.primitives.chain.versions import Gate
 
 __all__ = ["AT_ONCE", "FUTUR", "FXOUT", "OPTNS", "settlement"]
 
@@ -17,14 +18,19 @@ AT_ONCE = Cycle(0, 0)
 # Events
 
 
+def _for_quantity(contract: Contract, amount: int) -> int:
+    """Return an amount per unit for the whole position. Prices of options and futures are quoted per unit."""
+    return times(amount, contract.terms.quantity) if contract.has(Gate.CONTRACT_TERMS_APPLY) else amount
+
+
 def purchase(contract: Contract, state: State, due: Due) -> int:
     """PRD: the position is bought."""
-    return -contract.terms.priceAtPurchaseDate
+    return -_for_quantity(contract, contract.terms.priceAtPurchaseDate)
 
 
 def termination(contract: Contract, state: State, due: Due) -> int:
     """TD: the position is given up. It may be worth something to either side, so the price is what its holder gets."""
-    return contract.sign * contract.terms.priceAtTerminationDate
+    return contract.sign * _for_quantity(contract, contract.terms.priceAtTerminationDate)
 
 
 def first_amount(contract: Contract, state: State, due: Due) -> int:
@@ -53,7 +59,7 @@ def expiry(contract: Contract, state: State, due: Due) -> int:
 
 def exercise(contract: Contract, state: State, due: Due) -> int:
     """XD: the amount is fixed."""
-    state.exercise_amount = _worth(contract, due.agreed)
+    state.exercise_amount = _for_quantity(contract, _worth(contract, due.agreed))
     if state.exercise_amount:
         state.exercised = due.time
     return 0
@@ -107,8 +113,9 @@ def _fxout(contract: Contract) -> Iterator[Planned]:
     if terms.deliverySettlement == "S":
         yield Planned(difference, [terms.maturityDate], after=terms.settlementPeriod or AT_ONCE)
     else:
-        yield Planned(first_amount, [terms.maturityDate])
-        yield Planned(second_amount, [terms.maturityDate], currency=terms.currency2)
+        after = terms.settlementPeriod if contract.has(Gate.CONTRACT_TERMS_APPLY) else None
+        yield Planned(first_amount, [terms.maturityDate], after=after)
+        yield Planned(second_amount, [terms.maturityDate], after=after, currency=terms.currency2)
 
 
 FXOUT = Family(EVENTS, _fxout, _beginning)

@@ -11,6 +11,7 @@ from p2pledger.contracts.loans import moments
 from p2pledger.contracts.moments import later
 from p2pledger.contracts.running import Contract, Do, Due, Family, Planned, State
 from p2pledger.contracts.terms import Reference, Terms
+from p2pledger.primitives.chain.versions import Gate
 
 __all__ = ["CEC", "CEG"]
 
@@ -134,6 +135,8 @@ def _beginning(contract: Contract, state: State) -> None:
     terms = contract.terms
     state.legs = tuple(part.beginning() for part in contract.parts)
     state.fees = terms.feeAccrued
+    if contract.fee_rate and (terms.purchaseDate or 0) <= terms.statusDate and contract.has(Gate.CONTRACT_TERMS_APPLY):
+        state.notional = cover(contract, state, terms.statusDate)
     state.exercised, state.exercise_amount = terms.exerciseDate or 0, contract.sign * terms.exerciseAmount
 
 

@@ -17,10 +17,11 @@ from itertools import pairwise, takewhile
 from typing import Final
 
 from p2pledger.contracts.decimals import ONE, times
-from p2pledger.contracts.moments import DAY, Cycle, is_end_of_month, later, repeated
+from p2pledger.contracts.moments import DAY, Cycle, day_of_month, is_end_of_month, later, repeated
 from p2pledger.contracts.running import Contract, Do, Due, Family, Planned, State
-from p2pledger.contracts.schedules import cyclic
+from p2pledger.contracts.schedules import business_days_before, cyclic, roll_date
 from p2pledger.contracts.terms import MOST_RATE
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["ANN", "LAM", "LAX", "NAM", "PAM", "initial_exchange", "maturity", "rate_reset"]
@@ -42,6 +43,8 @@ def initial_exchange(contract: Contract, state: State, due: Due) -> int:
         state.accrued = terms.accruedInterest
     elif anchor is not None and anchor < due.agreed:
         state.accrued = base_of(contract, state) * state.rate * (due.tick - contract.tick(anchor)) // contract.per_year
+    if terms.contractType == "ANN" and _is_fixed_at_exchange(contract):
+        state.redemption = _annuity_amount(contract, state, due.agreed - 1)
     return -(terms.notionalPrincipal + terms.premiumDiscountAtIED)
 
 
@@ -121,8 +124,7 @@ def fixed_rate(contract: Contract, state: State, due: Due) -> int:
 def rate_reset(contract: Contract, state: State, due: Due) -> int:
     """RR: a rate that is observed, with a spread (``due.value``), within the limits of one step and of all of them."""
     terms = contract.terms
-    observed = contract.observed.value(terms.marketObjectCodeOfRateReset, due.agreed, "marketObjectCodeOfRateReset")
-    change = times(observed, terms.rateMultiplier) + due.value - state.rate
+    change = times(_reference_rate(contract, due), terms.rateMultiplier) + due.value - state.rate
     if terms.periodFloor is not None:
         change = max(change, -abs(terms.periodFloor))
     if terms.periodCap is not None:
@@ -136,6 +138,15 @@ def rate_reset(contract: Contract, state: State, due: Due) -> int:
         what = f"{terms.marketObjectCodeOfRateReset} would make a rate of more than 10,000 %"
         raise InvalidInput(what, where=terms.contractID, hint="5 % is published as 0.05", code="not_observed")
     return 0
+
+
+def _reference_rate(contract: Contract, due: Due) -> int:
+    """Return the rate for a reset, observed ``fixingPeriod`` business days before it."""
+    code, ahead = contract.terms.marketObjectCodeOfRateReset, contract.terms.fixingPeriod
+    if ahead and ahead.days and contract.is_open and contract.has(Gate.CONTRACT_TERMS_APPLY):
+        fixed = max(0, business_days_before(due.time, ahead.days, contract.is_open))
+        return contract.observed.fixing(code, fixed, due.agreed, "marketObjectCodeOfRateReset")
+    return contract.observed.value(code, due.agreed, "marketObjectCodeOfRateReset")
 
 
 def amount_fixing(contract: Contract, state: State, due: Due) -> int:
@@ -209,9 +220,25 @@ def moments(
     contract: Contract, anchor: int | None, cycle: Cycle | None, end: int, *, with_end: bool = False
 ) -> tuple[int, ...]:
     """The moments of a cycle before ``end``. Without an anchor the first is one period after the loan."""
+    if cycle is not None and contract.has(Gate.CONTRACT_ROLL_DAY):
+        anchor, roll_day = _rolled(contract, anchor, cycle)
+        return cyclic(anchor, cycle, end, with_end=with_end, roll_day=roll_day)
     if anchor is None and cycle is not None:
         anchor = later(contract.terms.initialExchangeDate, cycle)
     return cyclic(anchor, cycle, end, end_of_month=contract.terms.endOfMonthConvention == "EOM", with_end=with_end)
+
+
+def _rolled(contract: Contract, anchor: int | None, cycle: Cycle) -> tuple[int, int]:
+    """Return the first moment of a cycle, and the day of the month that it keeps (31: the last)."""
+    terms = contract.terms
+    origin = terms.initialExchangeDate if anchor is None else anchor
+    if terms.endOfMonthConvention == "EOM" and is_end_of_month(origin):
+        roll_day = 31
+    elif anchor is None:
+        roll_day = day_of_month(origin)
+    else:
+        roll_day = day_of_month(roll_date(anchor, cycle, terms.initialExchangeDate, terms.maturityDate))
+    return later(origin, cycle, roll_day=roll_day) if anchor is None else anchor, roll_day
 
 
 def listed(contract: Contract, anchors: tuple[int, ...], cycles: tuple[Cycle, ...], end: int) -> list[tuple[int, ...]]:
@@ -235,22 +262,25 @@ def end_of(contract: Contract) -> int:
     cycle, amount = terms.cycleOfPrincipalRedemption, terms.nextPrincipalRedemptionPayment
     assert cycle, "checked before"
     assert amount, "checked before"
-    start = terms.cycleAnchorDateOfPrincipalRedemption or later(terms.initialExchangeDate, cycle)
-    done = _done(start, cycle, terms.statusDate)
+    if contract.has(Gate.CONTRACT_ROLL_DAY):
+        start, roll_day = _rolled(contract, terms.cycleAnchorDateOfPrincipalRedemption, cycle)
+    else:
+        start, roll_day = terms.cycleAnchorDateOfPrincipalRedemption or later(terms.initialExchangeDate, cycle), 0
+    done = _done(start, cycle, terms.statusDate, roll_day)
     if terms.contractType != "LAM":
-        elapsed = contract.tick(later(start, cycle)) - contract.tick(start)
+        elapsed = contract.tick(later(start, cycle, roll_day=roll_day)) - contract.tick(start)
         amount -= terms.notionalPrincipal * (terms.nominalInterestRate or 0) * elapsed // contract.per_year
     if amount <= 0:
         what = "nextPrincipalRedemptionPayment does not even pay the interest, so the loan never ends"
         raise InvalidInput(what, hint="Agree on more, or on a maturityDate", code="bad_terms")
     left = -(-terms.notionalPrincipal // amount) - 1
-    to_end = terms.endOfMonthConvention == "EOM" and is_end_of_month(start)
-    return later(start, cycle, done + left, to_end_of_month=to_end)
+    to_end = terms.endOfMonthConvention == "EOM" and is_end_of_month(start) and not roll_day
+    return later(start, cycle, done + left, to_end_of_month=to_end, roll_day=roll_day)
 
 
-def _done(start: int, cycle: Cycle, moment: int) -> int:
+def _done(start: int, cycle: Cycle, moment: int, roll_day: int) -> int:
     """How many moments of a cycle are over."""
-    return sum(1 for _ in takewhile(lambda each: each <= moment, repeated(start, cycle)))
+    return sum(1 for _ in takewhile(lambda each: each <= moment, repeated(start, cycle, roll_day=roll_day)))
 
 
 def _listed_end(contract: Contract) -> int:
@@ -273,7 +303,9 @@ def _listed_end(contract: Contract) -> int:
         what = "the last of arrayIncreaseDecrease is no DEC, so the loan never ends"
         raise InvalidInput(what, hint="Agree on a maturityDate", code="bad_terms")
     cycle = terms.arrayCycleOfPrincipalRedemption[-1]
-    return later(anchors[-1], cycle, _done(anchors[-1], cycle, terms.statusDate) - left // changes[-1] - 1)
+    roll_day = _rolled(contract, anchors[-1], cycle)[1] if contract.has(Gate.CONTRACT_ROLL_DAY) else 0
+    count = _done(anchors[-1], cycle, terms.statusDate, roll_day) - left // changes[-1] - 1
+    return later(anchors[-1], cycle, count, roll_day=roll_day)
 
 
 def redemptions(contract: Contract, end: int) -> tuple[int, ...]:
@@ -317,6 +349,15 @@ def _planned(contract: Contract) -> Iterator[Planned]:
     yield Planned(purchase, [terms.purchaseDate])
     yield Planned(termination, [terms.terminationDate])
     yield Planned(maturity, [end])
+
+
+def _base_fixings(contract: Contract) -> Iterator[Planned]:
+    """Yield the dates on which a lagging interest calculation base catches up with the principal."""
+    terms = contract.terms
+    is_applied = terms.contractType == "LAM" or contract.has(Gate.CONTRACT_TERMS_APPLY)
+    if terms.interestCalculationBase == "NTL" and is_applied:
+        anchor, cycle = terms.cycleAnchorDateOfInterestCalculationBase, terms.cycleOfInterestCalculationBase
+        yield Planned(base_fixing, moments(contract, anchor, cycle, end_of(contract)))
 
 
 def _resets(contract: Contract) -> tuple[int, ...]:
@@ -366,12 +407,9 @@ PAM = Family(EVENTS, _pam, _beginning)
 
 
 def _lam(contract: Contract) -> Iterator[Planned]:
-    terms, end = contract.terms, end_of(contract)
     yield from _pam(contract)
-    yield Planned(redemption, redemptions(contract, end))
-    if terms.interestCalculationBase == "NTL":
-        anchor, cycle = terms.cycleAnchorDateOfInterestCalculationBase, terms.cycleOfInterestCalculationBase
-        yield Planned(base_fixing, moments(contract, anchor, cycle, end))
+    yield Planned(redemption, redemptions(contract, end_of(contract)))
+    yield from _base_fixings(contract)
 
 
 def _lam_beginning(contract: Contract, state: State) -> None:
@@ -394,6 +432,7 @@ LAM = Family(EVENTS, _lam, _lam_beginning)
 def _nam(contract: Contract) -> Iterator[Planned]:
     yield from _pam(contract)
     yield Planned(annuity, redemptions(contract, end_of(contract)))
+    yield from _base_fixings(contract)
 
 
 def _nam_beginning(contract: Contract, state: State) -> None:
@@ -410,9 +449,21 @@ NAM = Family(EVENTS, _nam, _nam_beginning)
 def _ann(contract: Contract) -> Iterator[Planned]:
     yield from _nam(contract)
     yield Planned(amount_fixing, _resets(contract))
-    if contract.terms.nextPrincipalRedemptionPayment is None:
-        first = (*redemptions(contract, end_of(contract)), end_of(contract))[0]
-        yield Planned(amount_fixing, [first - DAY], is_moved=False)
+    if contract.terms.nextPrincipalRedemptionPayment is None and not _is_fixed_at_exchange(contract):
+        yield Planned(amount_fixing, [_first_redemption(contract) - DAY], is_moved=False)
+
+
+def _first_redemption(contract: Contract) -> int:
+    return (*redemptions(contract, end_of(contract)), end_of(contract))[0]
+
+
+def _is_fixed_at_exchange(contract: Contract) -> bool:
+    """Return whether an annuity is paid in advance: on the day before its first payment nothing is lent yet."""
+    return (
+        contract.terms.nextPrincipalRedemptionPayment is None
+        and contract.has(Gate.CONTRACT_TERMS_APPLY)
+        and _first_redemption(contract) - DAY < contract.terms.initialExchangeDate
+    )
 
 
 def _ann_beginning(contract: Contract, state: State) -> None:
@@ -464,6 +515,7 @@ def _lax(contract: Contract) -> Iterator[Planned]:
     resets = listed(contract, terms.arrayCycleAnchorDateOfRateReset, terms.arrayCycleOfRateReset, end)
     for found, rate, kind in zip(resets, terms.arrayRate, terms.arrayFixedVariable, strict=True):
         yield Planned(fixed_rate if kind == "F" else rate_reset, found, rate)
+    yield from _base_fixings(contract)
 
 
 LAX = Family(EVENTS, _lax, _beginning)

@@ -121,9 +121,15 @@ def cycle_of(given: str) -> Cycle:
     return Cycle(0, count * (7 if unit == "W" else 1), long_stub)
 
 
-def later(moment: int, cycle: Cycle, count: int = 1, *, to_end_of_month: bool = False) -> int:
+def day_of_month(moment: int) -> int:
+    """Return the day of the month, from 1 to 31."""
+    day = moment // DAY
+    return day - MONTHS[month_of(day)] + 1
+
+
+def later(moment: int, cycle: Cycle, count: int = 1, *, to_end_of_month: bool = False, roll_day: int = 0) -> int:
     """A moment ``count`` periods later, at the same time of day. The day of the month stays, if the month has it;
-    ``to_end_of_month`` takes the last one."""
+    ``to_end_of_month`` takes the last one, and ``roll_day`` (1 to 31) another one."""
     day, second = divmod(moment, DAY)
     month = month_of(day)
     there = month + count * cycle.months
@@ -132,17 +138,17 @@ def later(moment: int, cycle: Cycle, count: int = 1, *, to_end_of_month: bool = 
         raise InvalidInput(what, code="bad_terms")
     if cycle.days:
         return moment + count * cycle.days * DAY
-    return _day_in(there, 31 if to_end_of_month else day - MONTHS[month]) * DAY + second
+    return _day_in(there, 31 if to_end_of_month else roll_day - 1 if roll_day else day - MONTHS[month]) * DAY + second
 
 
-def repeated(moment: int, cycle: Cycle, *, to_end_of_month: bool = False) -> Iterator[int]:
+def repeated(moment: int, cycle: Cycle, *, to_end_of_month: bool = False, roll_day: int = 0) -> Iterator[int]:
     """A moment, and all that follow it by a cycle, as ``later`` has them; much faster, since there are many."""
     if cycle.days:
         yield from range(moment, _END * DAY, cycle.days * DAY)
         return
     day, second = divmod(moment, DAY)
     month = month_of(day)
-    of_month = 31 if to_end_of_month else day - MONTHS[month]
+    of_month = 31 if to_end_of_month else roll_day - 1 if roll_day else day - MONTHS[month]
     for there in range(month, len(MONTHS) - 12, cycle.months):
         yield _day_in(there, of_month) * DAY + second
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import field, replace
 from typing import Final
 
-from p2pledger.contracts.moments import moment_text
+from p2pledger.contracts.moments import DAY, moment_text
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
@@ -42,6 +42,14 @@ class Observed:
             hint = f"Add it to dataObserved or by --assume, or correct {term}"
             raise InvalidInput(what, why=f"{term} names it", hint=hint, code="not_observed")
         return published[place - 1][1]
+
+    def fixing(self, code: str, fixed: int, reset: int, term: str) -> int:
+        """Return the rate that is fixed at one moment for a later reset.
+
+        The standard's files date a fixing by its reset. Such a value counts if there is none for the fixing date.
+        """
+        days = {moment // DAY for moment, _ in self.values.get(code, ())}
+        return self.value(code, reset if reset // DAY in days and fixed // DAY not in days else fixed, term)
 
     def assuming(self, values: Mapping[str, int]) -> Observed:
         """The same, with values that hold until others were published."""

@@ -21,11 +21,11 @@ from itertools import islice
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from p2pledger.contracts.day_counts import clock_of
+from p2pledger.contracts.day_counts import BY_ACCRUAL_DATES, clock_by_dates, clock_of
 from p2pledger.contracts.decimals import ONE, times
 from p2pledger.contracts.moments import Cycle, later
 from p2pledger.contracts.observed import NOTHING, Observed
-from p2pledger.contracts.schedules import CALENDARS, BusinessDays, opened
+from p2pledger.contracts.schedules import CALENDARS, BusinessDays, opened, roll_date
 from p2pledger.contracts.terms import Terms
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import decode, encode
@@ -206,7 +206,7 @@ class Contract:
     """
 
     __slots__ = (
-        "_bought", "_until", "agenda", "family", "fee_rate", "has_base", "is_resumed", "observed", "parts",
+        "_bought", "_until", "agenda", "family", "fee_rate", "has_base", "is_open", "is_resumed", "observed", "parts",
         "per_year", "rules_version", "sign", "terms", "tick",
     )  # fmt: skip
 
@@ -232,18 +232,26 @@ class Contract:
         self.has_base = terms.interestCalculationBase != "NT"
         """Whether interest accrues on something else than the notional."""
         self._until = until
-        clock = clock_of(
-            terms.dayCountConvention,
-            terms.maturityDate,
-            terms.cycleAnchorDateOfInterestPayment or terms.initialExchangeDate or terms.statusDate,
-            terms.cycleOfInterestPayment,
-            end_of_month=terms.endOfMonthConvention == "EOM",
-        )
+        self.is_open = is_open or CALENDARS.get(terms.calendar)
+        """The business days; None if the calendar is unknown and no term needs it."""
+        is_fixed_ahead = terms.fixingPeriod and terms.fixingPeriod.days and self.has(Gate.CONTRACT_TERMS_APPLY)
+        anchor, cycle = terms.cycleAnchorDateOfInterestPayment, terms.cycleOfInterestPayment
+        is_eom = terms.endOfMonthConvention == "EOM"
+        if anchor and cycle and not is_eom and self.has(Gate.CONTRACT_ROLL_DAY):
+            anchor = roll_date(anchor, cycle, terms.initialExchangeDate, terms.maturityDate)
+        anchor = anchor or terms.initialExchangeDate or terms.statusDate
+        clock = clock_of(terms.dayCountConvention, terms.maturityDate, anchor, cycle, end_of_month=is_eom)
         self.tick = clock.tick
         """The tick of the day count at a moment."""
         self.per_year = ONE * clock.per_year
         """What amount times rate times ticks is divided by."""
-        self.agenda = self._planned(is_open or CALENDARS.get(terms.calendar))
+        if self.is_open is None and (terms.businessDayConvention != "NOS" or is_fixed_ahead):
+            what = f"the calendar '{terms.calendar}' is not known here"
+            hint = f"Known are {', '.join(CALENDARS)}, and those of a running ledger (--directory)"
+            raise InvalidInput(what, why="calendar names it", hint=hint, code="bad_terms")
+        if terms.dayCountConvention in BY_ACCRUAL_DATES:
+            self.tick = clock_by_dates(terms.dayCountConvention, self._accrual_dates()).tick
+        self.agenda = self._planned(self.is_open)
         if select is not None:
             self.agenda = select(self.agenda)
         if terms.terminationDate is not None:
@@ -253,6 +261,22 @@ class Contract:
     def has(self, gate: Gate) -> bool:
         """Return whether the rules version of this contract has a difference."""
         return gate.applies(self.rules_version)
+
+    def _accrual_dates(self) -> list[int]:
+        """Return the moments at which interest periods begin, those before the status date included."""
+        terms = self.terms
+        types = ("FP",) if terms.nominalInterestRate is None else ("IP", "IPCI", "IPFX")
+        dates = [
+            moment
+            for planned in self.family.schedule(self)
+            if isinstance(planned, Planned) and self.family.events[planned.do] in types
+            for moment in planned.moments
+            if moment is not None
+        ]
+        dates.append(min([terms.initialExchangeDate or terms.purchaseDate or terms.statusDate, *dates]))
+        if terms.businessDayConvention[0] == "S":
+            return [opened(each, terms.businessDayConvention, self.is_open) for each in dates]
+        return dates
 
     def _first(self, type_: str, otherwise: int) -> int:
         return next((place for place, due in enumerate(self.agenda) if due.type == type_), otherwise)
@@ -273,11 +297,6 @@ class Contract:
         named = {terms.maturityDate, terms.initialExchangeDate, terms.purchaseDate, terms.terminationDate}
         named |= {terms.capitalizationEndDate, terms.exerciseDate, *looked.moments}
         convention = terms.businessDayConvention
-        if is_open is None and convention != "NOS":
-            what = f"the calendar '{terms.calendar}' is not known here"
-            raise InvalidInput(
-                what, why="calendar names it", hint=f"Known are {', '.join(CALENDARS)}", code="bad_terms"
-            )
         agenda: list[Due] = []
         tick = self.tick
         new = tuple.__new__  # new(Due, (...)) is Due(...) in a third of the time

@@ -13,6 +13,7 @@ from p2pledger.contracts.loans import fixed_rate, interest_moments, rate_reset, 
 from p2pledger.contracts.loans import moments as loan_moments
 from p2pledger.contracts.running import SPACE, Contract, Do, Due, Event, Family, Planned, State, stand_still
 from p2pledger.contracts.terms import Terms
+from p2pledger.primitives.chain.versions import Gate
 
 __all__ = ["CAPFL", "SWAPS", "SWPPV"]
 
@@ -156,7 +157,10 @@ def dissolution(contract: Contract, state: State, due: Due) -> int:
 def takeover(contract: Contract, state: State, due: Due) -> int:
     """PRD: the swap is bought, likewise."""
     state.accrued = _accrued(contract, state, due)
-    return purchase(contract, state, due) - state.accrued
+    payoff = purchase(contract, state, due) - state.accrued
+    if contract.has(Gate.CONTRACT_TERMS_APPLY):  # The event belongs to neither leg, and so shows no figures of one.
+        state.notional = state.rate = state.accrued = 0
+    return payoff
 
 
 def _accrued(contract: Contract, state: State, due: Due) -> int:

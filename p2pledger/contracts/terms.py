@@ -119,7 +119,7 @@ _TYPES: Final = (
 )  # fmt: skip
 _ROLES: Final = ("RPA", "RPL", "RFL", "PFL", "RF", "PF", "BUY", "SEL")
 _SHIFTS: Final = ("NOS", "SCF", "SCMF", "CSF", "CSMF", "SCP", "SCMP", "CSP", "CSMP")
-LATER_TERMS: Final[Mapping[str, int]] = {}
+LATER_TERMS: Final[Mapping[str, int]] = {"dayCountConvention=30A360": 5, "dayCountConvention=30U360": 5}
 """The rules version of each term (`name`) and choice (`name=CHOICE`) that came after contracts themselves."""
 
 
@@ -170,7 +170,7 @@ class Terms:
 
     nominalInterestRate: Rate | None = None
     nominalInterestRate2: Rate = _NEEDED
-    dayCountConvention: Annotated[str, _one_of(*CONVENTIONS)] = _NEEDED
+    dayCountConvention: Annotated[str, _one_of(*CONVENTIONS, **{"30/360": "30A360"})] = _NEEDED
     accruedInterest: Amount | None = None
     cycleAnchorDateOfInterestPayment: Moment | None = None
     cycleOfInterestPayment: Every | None = None
@@ -308,6 +308,10 @@ class Terms:
                 values[name] = _references(value, where) if name == "contractStructure" else _value(KINDS[name], value)
             except ValueError as error:
                 raise InvalidInput(f"{name}: {error}", where=where, code="bad_terms") from None
+        # Checked here because D is the default, which leaves no trace in the terms.
+        if values.get("contractType") in ("OPTNS", "FUTUR") and values.get("deliverySettlement") == "D":
+            what = f"deliverySettlement: {values['contractType']} is settled in cash (S), never by delivery"
+            raise InvalidInput(what, where=where, hint="An FXOUT delivers one asset against another", code="bad_terms")
         return cls(**values)
 
 

@@ -9,9 +9,9 @@ from p2pledger.contracts import accounts, forwards, guarantees, loans, positions
 from p2pledger.contracts.checks import Fault, faults_of
 from p2pledger.contracts.observed import NOTHING, Observed
 from p2pledger.contracts.running import Contract, Family, Select
-from p2pledger.contracts.schedules import BusinessDays
+from p2pledger.contracts.schedules import CALENDARS, BusinessDays
 from p2pledger.contracts.terms import Terms
-from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["FAMILIES", "contract_of", "lint"]
@@ -50,25 +50,38 @@ def contract_of(
 
     ``rules_version``: the ledger keeps a contract on the version under which it was agreed.
     """
-    for fault in faults_of(terms):
+    for fault in faults_of(terms, rules_version):
         if fault.is_fatal:
             what = f"{fault.term} {fault.what}"
             raise InvalidInput(what, where=terms.contractID or "", hint=fault.hint, code="bad_terms")
     family = FAMILIES[terms.contractType]
     whole = None if select is None else list
-    parts = tuple(contract_of(each, observed, until, is_open, rules_version, whole) for each in family.parts(terms))
+    parts = tuple(
+        contract_of(each, observed, until, _days_of(each, terms, is_open, rules_version), rules_version, whole)
+        for each in family.parts(terms)
+    )
     return Contract(terms, family, observed, until, is_open, parts, rules_version, select)
 
 
-def lint(terms: Terms, until: int = 0) -> list[Fault]:
+def _days_of(part: Terms, whole: Terms, is_open: BusinessDays | None, rules_version: int) -> BusinessDays | None:
+    """Return the business days that an inner contract takes from the outer one; None if it names its own."""
+    if not Gate.CONTRACT_TERMS_APPLY.applies(rules_version):
+        return is_open
+    if whole.calendar == "NC" and part.calendar not in CALENDARS:  # The caller's days can only be meant for the part.
+        return is_open
+    return (is_open or CALENDARS.get(whole.calendar)) if part.calendar in ("NC", whole.calendar) else None
+
+
+def lint(terms: Terms, until: int = 0, is_open: BusinessDays | None = None) -> list[Fault]:
     """All that is wrong with a contract and with those it is built on; empty if nothing is."""
     faults = list(faults_of(terms))
     if not any(fault.is_fatal for fault in faults):
         for part in FAMILIES[terms.contractType].parts(terms):
-            faults += [replace(fault, term=f"{part.contractID}: {fault.term}") for fault in lint(part, until)]
+            inner = lint(part, until, _days_of(part, terms, is_open, NEWEST_RULES))
+            faults += [replace(fault, term=f"{part.contractID}: {fault.term}") for fault in inner]
     if not any(fault.is_fatal for fault in faults):
         try:
-            contract_of(terms, until=until or terms.statusDate + 1)
+            contract_of(terms, until=until or terms.statusDate + 1, is_open=is_open)
         except InvalidInput as error:
             faults.append(Fault("", error.what, error.hint))
     return faults

@@ -167,6 +167,8 @@ dayCountConvention A360 | actual days over 360 | 实际天数／360
 dayCountConvention A365 | actual days over 365 | 实际天数／365
 dayCountConvention 30E360 | months of 30 days over 360 | 30E／360
 dayCountConvention 30E360ISDA | months of 30 days over 360, February too | 30E／360（ISDA）
+dayCountConvention 30A360 | 30/360, bond basis | 30／360（债券基准）
+dayCountConvention 30U360 | 30/360 US, where February ends on the 30th | 30／360（美式，二月末按30日计）
 dayCountConvention 28E336 | months of 28 days over 336 | 28E／336
 dayCountConvention AAICMA | each period alike (ICMA) | 各付息期相等（ICMA 实际／实际）
 interestCalculationBase NT | what is owed | 未偿本金

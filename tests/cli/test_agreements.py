@@ -77,6 +77,19 @@ def test_what_depends_on_a_rate_is_named(p2pledger: Command, place: Place, tmp_p
     assert "205.00" in p2pledger("portfolio", "broker-7", "--assume", "SHIBOR=0.025", *place).data
 
 
+def test_flows_take_a_calendar_of_the_ledger(p2pledger: Command, place: Place, tmp_path: Path) -> None:
+    hours = ("--opening-minute", "08:00", "--cut-off-minute", "16:00", "--settlement-minute", "12:00")
+    days = ("--name", "COUPONS", "--zone", "UTC", "--weekend", "", "--holidays", after(182), "--late", "refuse")
+    made = p2pledger("market", "set-calendar", "--by", "CCDC", *days, *hours, *place)
+    assert made.code == 0, made.talk
+    shifted = {"calendar": "COUPONS", "businessDayConvention": "CSF", "cycleAnchorDateOfInterestPayment": after(182)}
+    file = saved(tmp_path / "loan.json", **shifted)
+    assert f"{after(183)}  interest" in p2pledger("contract", "flows", file, *place).data
+    assert p2pledger("contract", "lint", file, *place).code == 0
+    alone = p2pledger("contract", "flows", file, "--directory", tmp_path / "none")
+    assert (alone.code, "the calendar 'COUPONS' is not known" in alone.talk) == (2, True)
+
+
 def test_a_draft_of_a_contract_shows_its_terms(p2pledger: Command, place: Place, tmp_path: Path) -> None:
     draft = tmp_path / "loan.draft"
     sides = ("--by", "broker-5", "--with", "broker-6", *place)

@@ -1,16 +1,19 @@
 """Whatever terms somebody proposes, a contract runs or is refused by name: a ledger must not stumble over one."""
 
+from dataclasses import replace
 from typing import Any
 
 from hypothesis import given
 from hypothesis import strategies as some
 
+from p2pledger.contracts.applicability import idle_terms
 from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.moments import DAY, moment_text
 from p2pledger.contracts.observed import Observed, Unplanned
 from p2pledger.contracts.running import State
 from p2pledger.contracts.terms import KINDS, Terms
 from p2pledger.contracts.types import FAMILIES, contract_of, lint
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 
 FIRST, LAST = 20_000, 23_000
@@ -65,7 +68,7 @@ SOUND = {
     "arrayIncreaseDecrease": ["INC", "DEC"],
     "arrayCycleOfPrincipalRedemption": "P6M",
 }
-"""Enough for each type; what a type does not use does no harm."""
+"""Enough for each type; version 4 ignores what a type does not use."""
 
 
 @some.composite
@@ -84,6 +87,8 @@ def proposed(draw: some.DrawFn, types: tuple[str, ...] = tuple(FAMILIES), depth:
     else:
         is_right = type_ in ("CAPFL", "OPTNS", "FUTUR", "CEG", "CEC")
         terms["contractRole"] = draw(some.sampled_from(["BUY", "SEL"] if is_right else ["RPA", "RPL"]))
+    if type_ in ("OPTNS", "FUTUR"):
+        terms["deliverySettlement"] = "S"
     if depth:
         roles = {"SWAPS": ("FIL", "SEL"), "CEG": ("COVE", "COVE"), "CEC": ("COVE", "COVI")}.get(type_, ("UDL",))
         inner = proposed(types=("PAM", "LAM", "ANN", "NAM", "LAX"), depth=0)
@@ -97,16 +102,24 @@ SEEN = Observed(
 )
 
 
-@given(proposed())
-def test_a_contract_runs_or_is_refused_by_name(given_terms: dict[str, Any]) -> None:
-    terms = Terms.read(given_terms)
+def without_idle(terms: Terms) -> Terms:
+    """Drop the terms for which the newest version would refuse nearly every proposal."""
+    inner = tuple(replace(each, terms=each.terms and without_idle(each.terms)) for each in terms.contractStructure)
+    terms = replace(terms, contractStructure=inner)
+    idle = {each.name for each in idle_terms(terms, terms.given)}
+    return Terms(**{name: value for name, value in terms.given.items() if name not in idle})
+
+
+@given(proposed(), some.sampled_from([4, NEWEST_RULES]))
+def test_a_contract_runs_or_is_refused_by_name(given_terms: dict[str, Any], version: int) -> None:
+    terms = Terms.read(given_terms) if version == 4 else without_idle(Terms.read(given_terms))
     assert Terms.decode(terms.encode()) == terms
     faults = lint(terms, LAST * DAY)
     try:
-        contract = contract_of(terms, SEEN, LAST * DAY)
+        contract = contract_of(terms, SEEN, LAST * DAY, rules_version=version)
     except InvalidInput:
         return
-    assert not any(fault.is_fatal and fault.term for fault in faults)
+    assert version == 4 or not any(fault.is_fatal and fault.term for fault in faults)
     try:
         events = contract.project()
     except InvalidInput:  # a rate that makes no sense, or that nobody has published

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from p2pledger.contracts.examples import example_of
 from p2pledger.contracts.types import contract_of, lint
 from p2pledger.primitives.errors import InvalidInput
 from tests.contracts.samples import ANNUITY, BOND, terms
@@ -25,6 +26,16 @@ LOAN = BOND | {
     "cycleOfPrincipalRedemption": "P30D",
     "nextPrincipalRedemptionPayment": "10",
 }
+LISTED = example_of("LAX")["terms"] | {
+    "arrayCycleAnchorDateOfRateReset": ["2027-02-01"],
+    "arrayRate": ["0.01"],
+    "arrayFixedVariable": ["F"],
+}
+SWAP = {"contractType": "SWAPS", "contractRole": "PFL", "statusDate": "2026-01-01", "currency": "CNY"}
+
+
+def legs(**of_second: Any) -> list[dict[str, Any]]:
+    return [{"referenceRole": "FIL", "object": BOND}, {"referenceRole": "SEL", "object": BOND | of_second}]
 
 
 @pytest.mark.parametrize(
@@ -48,6 +59,16 @@ LOAN = BOND | {
         (BOND, {"calendar": "Mars", "businessDayConvention": "SCF"}, "", "calendar 'Mars' is not known"),
         (BOND, {"cycleOfInterestPayment": "P90D"}, "", "AAICMA counts in coupon periods"),
         (BOND, {"cycleOfInterestPayment": "P430Y"}, "", "AAICMA counts in coupon periods"),
+        (LOAN, {"amortizationDate": "2026-06-01"}, "amortizationDate", "does not apply to LAM"),
+        (BOND, {"rateSpread": "0.01"}, "rateSpread", "has no effect without cycleOfRateReset"),
+        (BOND, {"delinquencyRate": "-0.01"}, "delinquencyRate", "is below zero"),
+        (BOND, {"terminationDate": "2025-12-31", "priceAtTerminationDate": 9}, "terminationDate", "has ended"),
+        (BOND, {"feeRate": "1", "cycleAnchorDateOfFee": "2040-01-01"}, "cycleAnchorDateOfFee", "after maturityDate"),
+        (OPTION, {"optionExerciseType": "B"}, "optionExerciseType", "no term lists the exercise dates"),
+        (LISTED, {"arrayFixedVariable": ["V"]}, "marketObjectCodeOfRateReset", "arrayFixedVariable V needs it"),
+        (SWAP, {"contractStructure": legs(settlementCurrency="USD")}, "settlementCurrency", "not to its SEL"),
+        (SWAP, {"contractStructure": legs() + OPTION["contractStructure"]}, "contractStructure", "has a UDL"),
+        (LOAN, {"cycleAnchorDateOfPrincipalRedemption": "2026-01-09"}, "cycleAnchorDateOfPrincipalRedemption", "lent"),
         (LOAN, {"nextPrincipalRedemptionPayment": "0.0001"}, "", "leads out of the years 1970 to 2399"),
     ],
 )
@@ -63,8 +84,7 @@ def test_what_makes_no_contract(of: dict[str, Any], changes: dict[str, Any], ter
     ("changes", "term", "what"),
     [
         ({"maturityDate": "2031-01-18", "calendar": "MF"}, "maturityDate", "is 2031-01-18, when the market is closed"),
-        ({"optionStrike1": "5"}, "optionStrike1", "does nothing in PAM"),
-        ({"exerciseDate": "2026-03-01"}, "exerciseAmount", "is 0, so what was exercised pays nothing"),
+        ({"priceAtPurchaseDate": "5"}, "priceAtPurchaseDate", "has no effect without purchaseDate"),
         ({"nominalInterestRate": "3.5"}, "nominalInterestRate", "is 350 % a year"),
     ],
 )
@@ -74,14 +94,21 @@ def test_what_only_surprises(changes: dict[str, Any], term: str, what: str) -> N
     assert what in fault.what
 
 
-def test_what_does_nothing_changes_no_payment() -> None:
+def test_an_exercise_without_an_amount_is_noted() -> None:
+    [fault] = lint(terms(OPTION, exerciseDate="2026-03-01"))
+    assert (fault.term, fault.is_fatal) == ("exerciseAmount", False)
+
+
+def test_version_4_ignores_a_term_of_another_type() -> None:
     changed = terms(LOAN, amortizationDate="2026-06-01")
-    assert [(fault.term, fault.is_fatal) for fault in lint(changed)] == [("amortizationDate", False)]
-    assert contract_of(changed).project() == contract_of(terms(LOAN)).project()
+    assert contract_of(changed, rules_version=4).project() == contract_of(terms(LOAN)).project()
+
+
+def test_an_option_is_not_delivered() -> None:
+    with pytest.raises(InvalidInput, match="deliverySettlement: OPTNS is settled in cash"):
+        terms(OPTION, deliverySettlement="D")
 
 
 def test_faults_of_an_inner_contract_say_whose_they_are() -> None:
-    legs = [{"referenceRole": role, "object": BOND} for role in ("FIL", "SEL")]
-    legs[1]["object"] = BOND | {"contractID": "second", "maturityDate": None}
-    swap = {"contractType": "SWAPS", "contractRole": "PFL", "statusDate": "2026-01-01", "currency": "CNY"}
-    assert [fault.term for fault in lint(terms(swap, contractStructure=legs))] == ["second: maturityDate"]
+    swap = terms(SWAP, contractStructure=legs(contractID="second", maturityDate=None))
+    assert [fault.term for fault in lint(swap)] == ["second: maturityDate"]

@@ -25,6 +25,7 @@ from p2pledger.cli.shared.views import (
 from p2pledger.cli.trading.contract_files import (
     AssumeOption,
     FileArgument,
+    ledger_calendars,
     only_contract,
     print_flows,
     sheet_text,
@@ -116,7 +117,7 @@ def service(
     as_json: JsonOption = False,
     draft: DraftOption = None,
 ) -> None:
-    """Let the ledger pay all coupons of a bond to its holders, and redeem it, by the terms in a file.
+    """Let the ledger pay a bond's coupons and instalments to its holders, and redeem it, by the terms in a file.
 
     The issuer and the bond's depository sign. `p2pledger actions ASSET` shows the next payment.
 
@@ -196,7 +197,7 @@ def status(
     calendars: dict[str, BusinessDays] = {}
 
     async def ask(client: Questions, names: Names) -> Viewed[Contracts]:
-        calendars.update(await _calendars(client))
+        calendars.update(await ledger_calendars(client))
         return await client.contract(reference_of("contract", identifier))
 
     answer, names = read_view(directory, node, ask, reader, at=at)
@@ -308,19 +309,10 @@ def _contracts_of(
 
     async def ask(client: Questions, names: Names) -> Viewed[Contracts]:
         if calendars is not None:
-            calendars.update(await _calendars(client))
+            calendars.update(await ledger_calendars(client))
         return await client.contracts(account_named_by(names, who))
 
     return read_view(directory, node, ask, reader, at)
-
-
-async def _calendars(client: Questions) -> dict[str, BusinessDays]:
-    """Those of the ledger, by their names."""
-    from p2pledger.ledger.market.conditions.calendars import CalendarRow
-    from p2pledger.ledger.tables import Table
-
-    rows = [CalendarRow.decode(data) for _, data in (await client.rows(Table.CALENDARS)).lines]
-    return {row.name: row.is_business_day for row in rows}
 
 
 def _projected(line: ContractLine, assumed: Observed, calendars: dict[str, BusinessDays]) -> list[Event]:

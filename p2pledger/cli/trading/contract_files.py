@@ -7,15 +7,18 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import JsonOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
+from p2pledger.cli.shared.views import LookOption, read_view
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
+    from p2pledger.api.queries import Questions
     from p2pledger.contracts.checks import Fault
     from p2pledger.contracts.reading import Filed
     from p2pledger.contracts.running import Event
+    from p2pledger.contracts.schedules import BusinessDays
     from p2pledger.contracts.terms import Terms
     from p2pledger.primitives.errors import InvalidInput
 
@@ -78,7 +81,7 @@ def terms(word: Annotated[str, typer.Argument(help="Only terms with this word in
         "number": "1.5",
         "cycle": "P6M",
         "period": "P10D",
-        "calendar": "NC, MF",
+        "calendar": "NC, MF, or a calendar of the ledger",
     }
     written = {name: ", ".join(kind.choices) or forms.get(kind.name, "text") for name, kind in KINDS.items()}
     rows = [
@@ -94,12 +97,19 @@ def terms(word: Annotated[str, typer.Argument(help="Only terms with this word in
 @app.command()
 @command
 def flows(
-    file: FileArgument, until: UntilOption = "", assume: AssumeOption = None, as_json: JsonOption = False
+    file: FileArgument,
+    until: UntilOption = "",
+    assume: AssumeOption = None,
+    as_json: JsonOption = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
 ) -> None:
     """Show what each contract of a file pays, and when.
 
     A positive amount is received, a negative one is paid. A contract with an error is named, and the others are shown;
-    the exit code is 2 then. With --json the object has the events of each contract under its name.
+    the exit code is 2 then. With --json the object has the events of each contract under its name. A calendar other
+    than NC and MF is read from the ledger in --directory.
 
     \b
     Examples: p2pledger contract flows loans.json --until 2030-12-31
@@ -110,9 +120,11 @@ def flows(
     from p2pledger.contracts.types import contract_of
 
     latest, assumed, found = _moment(until), values_of(assume), {}
+    days_of = _business_days(directory, node, reader)
 
     def project(filed: Filed) -> None:
-        events = contract_of(filed.terms, filed.observed.assuming(assumed), latest or filed.until).project()
+        observed = filed.observed.assuming(assumed)
+        events = contract_of(filed.terms, observed, latest or filed.until, days_of(filed.terms)).project()
         is_right = filed.terms.contractType in ("OPTNS", "FUTUR", "CEG", "CEC")
         found[filed.name] = [_plain(event, is_right) for event in events]
         if not as_json:
@@ -127,7 +139,13 @@ def flows(
 
 @app.command()
 @command
-def lint(file: FileArgument, as_json: JsonOption = False) -> None:
+def lint(
+    file: FileArgument,
+    as_json: JsonOption = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
+) -> None:
     """Name the terms that are missing, contradict each other, or surprise. The exit code is 1 if a contract cannot run.
 
     \b
@@ -137,9 +155,10 @@ def lint(file: FileArgument, as_json: JsonOption = False) -> None:
     from p2pledger.contracts.types import lint as faults_in
 
     found: dict[str, list[Fault]] = {}
+    days_of = _business_days(directory, node, reader)
 
     def check(filed: Filed) -> None:
-        found[filed.name] = faults_in(filed.terms, filed.until)
+        found[filed.name] = faults_in(filed.terms, filed.until, days_of(filed.terms))
 
     def unread(name: str, error: InvalidInput) -> None:
         found[name] = [Fault("", error.what, error.hint)]
@@ -216,6 +235,9 @@ def diff(
     until: UntilOption = "",
     assume: AssumeOption = None,
     as_json: JsonOption = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
 ) -> None:
     """Say how two contracts differ, in words and in money.
 
@@ -228,11 +250,13 @@ def diff(
 
     one, other = only_contract(first), only_contract(second)
     words, latest, assumed = differences(one.terms, other.terms), _moment(until), values_of(assume)
-    unknown = ""
+    unknown, days_of = "", _business_days(directory, node, reader)
     try:
         money = payments(
             *(
-                contract_of(each.terms, each.observed.assuming(assumed), latest or each.until).project()
+                contract_of(
+                    each.terms, each.observed.assuming(assumed), latest or each.until, days_of(each.terms)
+                ).project()
                 for each in (one, other)
             )
         )
@@ -278,6 +302,37 @@ def diff(
         print(f"\n{table(('day', '', left, right, 'more'), amounts, right=(left, right, 'more'))}")
     else:
         print(f"\nWhat they pay cannot be compared: {unknown}" if unknown else "\nThey pay the same on the same days.")
+
+
+async def ledger_calendars(client: Questions) -> dict[str, BusinessDays]:
+    """Return the business days of the ledger's calendars, by name."""
+    from p2pledger.ledger.market.conditions.calendars import CalendarRow
+    from p2pledger.ledger.tables import Table
+
+    rows = [CalendarRow.decode(data) for _, data in (await client.rows(Table.CALENDARS)).lines]
+    return {row.name: row.is_business_day for row in rows}
+
+
+def _business_days(directory: Path, node: str, reader: str) -> Callable[[Terms], BusinessDays | None]:
+    """Return a lookup of the ledger's calendars. It asks a node once, and only for terms that need the answer."""
+    from functools import cache
+
+    from p2pledger.contracts.schedules import CALENDARS
+
+    @cache
+    def calendars() -> dict[str, BusinessDays]:
+        return read_view(directory, node, lambda client, _: ledger_calendars(client), reader)[0]
+
+    def counts_days(terms: Terms) -> bool:
+        is_own = terms.businessDayConvention != "NOS" or bool(terms.fixingPeriod and terms.fixingPeriod.days)
+        return is_own or any(counts_days(each.terms) for each in terms.contractStructure if each.terms)
+
+    def days_of(terms: Terms) -> BusinessDays | None:
+        if terms.calendar in CALENDARS or not counts_days(terms) or not (node or directory.exists()):
+            return None
+        return calendars().get(terms.calendar)
+
+    return days_of
 
 
 def _moment(until: str) -> int:

@@ -132,7 +132,7 @@ def test_new_terms_replace_what_was_announced_and_a_call_ends_them() -> None:
 @pytest.mark.parametrize(
     ("made", "reason", "rule"),
     [
-        (bond(contractType="CLM"), "bad_contract", "a bond is a PAM, and no CLM"),
+        (bond(contractType="CLM"), "bad_contract", "a bond is one of PAM, LAM, NAM, ANN, LAX"),
         (bond(terminationDate="2027-01-01"), "bad_contract", "a bond has no terminationDate"),
         (bond(currency="US0378331005@CSDC"), "wrong_money", ""),
         (bond(calendar="MARS"), "unknown_calendar", None),

@@ -45,7 +45,7 @@ def instalments(convention: str, first: int, cycle: str = "P3D") -> dict[str, An
 
 def swap(convention: str) -> dict[str, Any]:
     legs = [
-        {"object": instalments(convention, TODAY + days), "referenceType": "CNT", "referenceRole": role}
+        {"object": instalments(convention, TODAY + days) | {"gracePeriod": None}, "referenceRole": role}
         for days, role in ((3, "FIL"), (4, "SEL"))
     ]
     common = {name: value for name, value in loan().items() if name in ("statusDate", "currency")}

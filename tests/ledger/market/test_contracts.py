@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 import pytest
 
+from p2pledger.contracts.applicability import APPLIED
 from p2pledger.contracts.examples import example_of
 from p2pledger.contracts.terms import KINDS, Terms
 from p2pledger.contracts.types import FAMILIES
@@ -580,7 +581,8 @@ def test_no_terms_and_no_price_stop_the_ledger() -> None:
     agreed_upon = 0
     for _ in range(150):
         terms = example_of(chance.choice([*FAMILIES]))["terms"] | {"gracePeriod": "P0D"}
-        for name in chance.sample([*KINDS], chance.choice((0, 1, 3))):
+        names = [name for name in KINDS if name in APPLIED[terms["contractType"]] or chance.random() < 0.1]
+        for name in chance.sample(names, chance.choice((0, 0, 1, 3))):
             value = chance.choice(
                 KINDS[name].choices or (odd.get(KINDS[name].name) or chance.choice(("-1", "0", "1e20")),)
             )

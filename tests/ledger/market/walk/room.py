@@ -1034,6 +1034,8 @@ class Room:
             "maturityDate": day_text(self.today + self.pick((2, 3, 9))), "nominalInterestRate": "3.65",
             "dayCountConvention": "A365", "cycleOfInterestPayment": "P1D",
         }  # fmt: skip
+        if self.one_in(2):
+            terms |= {"contractType": self.pick(("LAM", "ANN")), "cycleOfPrincipalRedemption": "P1D"}
         return actions.ServiceBond(account("issuer"), BOND_ACROSS, 100, Terms.read(terms).encode())
 
     def bought_with_dividend(self, asset: bytes) -> list[Operation]:

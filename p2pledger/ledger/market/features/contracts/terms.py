@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
+from p2pledger.contracts.applicability import idle_terms
+from p2pledger.contracts.day_counts import BY_ACCRUAL_DATES
 from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.moments import DAY, MONTHS, Cycle, later
 from p2pledger.contracts.observed import Observed, Unplanned
 from p2pledger.contracts.progress import progress_of, resume
-from p2pledger.contracts.running import Contract, Select, State
+from p2pledger.contracts.running import Contract, Event, Select, State
+from p2pledger.contracts.schedules import CALENDARS
 from p2pledger.contracts.terms import KINDS, Terms
 from p2pledger.contracts.types import contract_of
 from p2pledger.ledger.books import Books
@@ -19,6 +23,7 @@ from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRo
 from p2pledger.ledger.market.conditions.published import Published
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.contracts import AgreeContract
@@ -194,9 +199,41 @@ def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract:
     calendar = calendar_of(books, contract.terms)
     tried = contract_of(contract.terms, told, is_open=calendar.is_business_day, rules_version=contract.rules_version)
     # Receipts are alike at all nodes: sets have an order of their own at each, and so has what Python deems a letter.
-    for currency in sorted({event.currency for event in tried.project()}):
+    events = tried.project()
+    for currency in sorted({event.currency for event in events}):
         if not currency.isascii():
             raise Refused(Reason.BAD_CONTRACT, "a currency is no asset such as CNY@ICBC")
         require_asset(books, asset_id(currency))
     if told.asked and not operation.publishers:
         raise Refused(Reason.BAD_CONTRACT, f"it names no publisher of {told.asked[0]}")
+    if contract.has(Gate.CONTRACT_TERMS_APPLY):
+        _require_applied(contract)
+    if contract.has(Gate.CONTRACT_AMOUNTS_FIT):
+        _require_payable(books, events)
+
+
+def _require_applied(contract: Contract) -> None:
+    """Refuse the terms that a projection accepts, but that would have no effect on the ledger."""
+    terms = contract.terms
+    for idle in idle_terms(terms, terms.given):
+        raise Refused(Reason.BAD_CONTRACT, f"{idle.name} {idle.why}")
+    if terms.prepaymentEffect != "N":
+        raise Refused(Reason.BAD_CONTRACT, "prepaymentEffect: the ledger takes no prepayments")
+    # These day counts add up all past periods, so a later change of past holidays would alter the running coupon.
+    is_adjusted = terms.businessDayConvention.startswith("SC") and contract.is_open not in CALENDARS.values()
+    if is_adjusted and terms.dayCountConvention in BY_ACCRUAL_DATES:
+        raise Refused(Reason.BAD_CONTRACT, "businessDayConvention: 30/360 needs CS..., or calendar MF")
+    for part in contract.parts:
+        _require_applied(part)
+
+
+def _require_payable(books: Books, events: list[Event]) -> None:
+    """Refuse terms under which one event, or all events of one moment, pay more than an account can hold."""
+    net: Counter[tuple[int, str]] = Counter()
+    for event in events:
+        net[event.time, event.currency] += event.payoff
+    amounts = [(event.currency, event.payoff) for event in events]
+    amounts += [(currency, total) for (_, currency), total in net.items()]
+    limits = {currency: U64_MAX * unit_of(books, asset_id(currency)) for currency in sorted({each for _, each in net})}
+    if any(abs(amount) > limits[currency] for currency, amount in amounts):
+        raise Refused(Reason.BAD_CONTRACT, "a payment is above 2^64 - 1 smallest units")

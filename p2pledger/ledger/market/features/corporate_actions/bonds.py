@@ -1,8 +1,11 @@
 """Automatic bond servicing: the ledger announces each coupon and the redemption from the bond's terms.
 
-The issuer and the depository sign the terms once, as an ACTUS PAM (``p2pledger/contracts``) for ``per`` units. Each
+The issuer and the depository sign the terms once, as an ACTUS loan (``p2pledger/contracts``) for ``per`` units. Each
 payment becomes a corporate action (``servicing.py``) when the previous record date has ended, so holders see the next
 one. The ledger debits the issuer's account on the payment date.
+
+An amortising bond keeps its units: each instalment is an action of the kind AMORTISATION, later coupons accrue on the
+remaining principal, and the redemption pays the rest.
 
 A floating rate is fixed on its reset date, from the publishers named in the terms. Until one publishes, the bond waits
 and they have a task. If a record date passes meanwhile, the payment goes to the holders on the announcement date: the
@@ -49,6 +52,7 @@ from p2pledger.ledger.market.features.corporate_actions import servicing
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
@@ -56,13 +60,18 @@ from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Roun
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, since
+from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["RULES", "BondRow", "service_bond"]
 
-_PAYMENTS: Final = {"IP": ActionKind.INTEREST, "MD": ActionKind.REDEMPTION}
+_PAYMENTS: Final = {"IP": ActionKind.INTEREST, "PR": ActionKind.AMORTISATION, "MD": ActionKind.REDEMPTION}
+_TYPES: Final = ("PAM", "LAM", "NAM", "ANN", "LAX")
 _FIXINGS: Final = frozenset({"RR", "SC"})
 """Events that ask a publisher, and so wait for their own day."""
 _NOT_OF_BONDS: Final = ("feeRate", "purchaseDate", "terminationDate", "settlementCurrency")
+_NO_PENALTY: Final = ("delinquencyPeriod", "delinquencyRate")
+STALLED: Final = "its next payment cannot be calculated, or is too large"
+"""``BondRow.untold`` of a bond that waits for new terms."""
 _FINEST: Final = 10**9
 """Greatest denominator of what ``per`` units get."""
 
@@ -91,9 +100,9 @@ class ServiceBondRule:
 
     who may     an account of the issuer's party, with the asset's depository
     signed by   by, then the asset's depository
-    needs       a security that has not matured; terms of a PAM in money of the ledger, without fees, purchase or
-                termination, with at most 1,000 events; a publisher, if the rate floats; a first record day that has
-                not ended
+    needs       a security that has not matured; terms of a PAM (from version 5 on also LAM, NAM, ANN or LAX) in money
+                of the ledger, without fees, purchase or termination, with at most 1,000 events; a publisher, if the
+                rate floats; a first record day that has not ended
     changes     the bond's terms; what earlier terms announced is withdrawn, unless its record day has ended
     refuses     (unknown_register), not_permitted, unknown_asset, zero_amount, unknown_account, bad_action,
                 unknown_calendar, wrong_money, bad_contract (naming what does not fit)
@@ -127,9 +136,13 @@ class ServiceBondRule:
 
 def _require_sound(books: Books, operation: ServiceBond, place: BlockContext) -> Contract:
     terms = Terms.decode(operation.terms, place.rules_version)
-    if terms.contractType != "PAM":
+    if terms.contractType != "PAM" and not place.has(Gate.AMORTISING_BONDS):
         raise Refused(Reason.BAD_CONTRACT, f"a bond is a PAM, and no {terms.contractType}")
-    for name in _NOT_OF_BONDS:
+    if terms.contractType not in _TYPES:
+        raise Refused(Reason.BAD_CONTRACT, f"a bond is one of {', '.join(_TYPES)}")
+    if terms.contractType == "LAX" and "INC" in terms.arrayIncreaseDecrease:
+        raise Refused(Reason.BAD_CONTRACT, "arrayIncreaseDecrease: holders of a bond pay nothing in")
+    for name in _NOT_OF_BONDS + (_NO_PENALTY if place.has(Gate.CONTRACT_TERMS_APPLY) else ()):
         if getattr(terms, name):
             raise Refused(Reason.BAD_CONTRACT, f"a bond has no {name}")
     require_few_events(terms)
@@ -193,7 +206,10 @@ def service_bond(books: Books, place: BlockContext, reference: bytes) -> int:
         books.back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":
             _wake(books, replace(row, untold=error.what), place.time_ms + RETRY_MS)
-        else:  # The terms ran to their end when they were signed, but not with these values and this calendar.
+        # The terms ran to their end when they were signed, but not with these values and this calendar.
+        elif place.has(Gate.CONTRACT_AMOUNTS_FIT):
+            _wake(books, replace(row, untold=STALLED), place.time_ms + DAY_MS)
+        else:
             _wake(books, row, 0)
     return cost_of(contract)
 
@@ -217,9 +233,12 @@ def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) 
         # The bond is called. It waits, since the call can still be withdrawn.
         from_ms = max(from_ms, calendar.next_settlement_ms(0, place.time_ms + 1))
     if from_ms <= place.time_ms and (done := contract.next(state)):
-        event, state = done
+        principal, (event, state) = state.notional, done
+        is_deferred = event.type == "PR" and state.notional > principal
+        if is_deferred:  # The instalment does not cover the interest: that part joins the principal, and is not paid.
+            state.accrued -= state.notional - principal
         row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
-        if event.type in _PAYMENTS:
+        if event.type in _PAYMENTS and not is_deferred:
             _announce(books, place, row, calendar, event._replace(payoff=max(0, contract.sign * event.payoff)))
             row = replace(row, announced=row.announced + 1)
     _wake(books, row, max(from_ms, place.time_ms))
@@ -229,6 +248,8 @@ def _announce(books: Books, place: BlockContext, row: BondRow, calendar: Calenda
     terms, kind, money = row.terms, _PAYMENTS[event.type], asset_id(event.currency)
     # A payoff is cut after 18 decimals. The nearest small fraction is the exact one again: a third, times 3, is 1.
     exact = Fraction(event.payoff, unit_of(books, money))
+    if exact > U64_MAX and place.has(Gate.CONTRACT_AMOUNTS_FIT):
+        raise OverflowError(STALLED)
     amount = exact.limit_denominator(max(1, min(_FINEST, U64_MAX // max(terms.per, int(exact) + 1))))
     record_day = max(_record_day(calendar, terms, event.time // DAY), calendar.day_of(place.time_ms))
     action = AnnounceAction(
@@ -242,7 +263,7 @@ def _announce(books: Books, place: BlockContext, row: BondRow, calendar: Calenda
         record_day,
         calendar.business_day_from(max(event.time // DAY, record_day + 1)),
         calendar.name,
-        terms.rounding if kind is ActionKind.INTEREST else Rounding.DOWN,
+        Rounding.DOWN if kind is ActionKind.REDEMPTION else terms.rounding,
     )
     if books.row(ActionRow, ActionRow.key(action.id)) is None:
         servicing.announce(books, replace(servicing.row_of(action, calendar), is_drawn=True))

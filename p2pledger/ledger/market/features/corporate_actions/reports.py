@@ -8,7 +8,7 @@ from p2pledger.ledger.market.feature import (
     CashFlow,
 )
 from p2pledger.ledger.market.features.contracts.views import untold_text
-from p2pledger.ledger.market.features.corporate_actions.bonds import BondRow
+from p2pledger.ledger.market.features.corporate_actions.bonds import STALLED, BondRow
 from p2pledger.ledger.market.features.corporate_actions.views import income_lines, lacking, missing_text, unpaid_actions
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
@@ -33,7 +33,11 @@ def _funding_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 def _bond_tasks(read: Reading, asset: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
     row = read.books.row(BondRow, BondRow.key(asset))
-    if row is not None and row.untold:
+    if row is not None and row.untold == STALLED:
+        if row.terms.by in accounts:
+            what = f"{asset_text(asset)} needs new terms: {STALLED}"
+            yield TaskLine("service_bond", asset, row.terms.by, row.next_ms, what)
+    elif row is not None and row.untold:
         what = f"interest of {asset_text(asset)}: {untold_text(read, row.terms.publishers, row.untold, row.next_ms)}"
         for account in accounts & {row.terms.by, *row.terms.publishers}:
             operation = "publish_value" if account in row.terms.publishers else "wait"
