@@ -8,10 +8,15 @@ listed as an exception: a holiday had moved it to the other side of that time. T
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import TypeAlias
 
-from p2pledger.contracts.running import Contract, Due, Select, State
+from p2pledger.contracts.observed import Observed
+from p2pledger.contracts.running import Contract, Due, Event, Select, State
+from p2pledger.contracts.schedules import BusinessDays
 from p2pledger.contracts.swaps import both_legs, second_leg
+from p2pledger.contracts.terms import Terms
+from p2pledger.contracts.types import contract_of
 from p2pledger.primitives.codec import decode, encode
 
 _Key: TypeAlias = tuple[int, str, int]
@@ -59,3 +64,11 @@ def resume(build: Callable[[Select | None], Contract], state: State, progress: b
         return done + pending
 
     return build(select)
+
+
+def remaining(
+    terms: Terms, observed: Observed, is_open: BusinessDays | None, rules_version: int, state: State, progress: bytes
+) -> list[Event]:
+    """Return the pending events of a contract on the ledger. InvalidInput if a value is unknown."""
+    build = partial(contract_of, terms, observed, 0, is_open, rules_version)
+    return (resume(build, state, progress) if progress else build()).project(state)

@@ -104,7 +104,9 @@ def _assumed(text: str) -> Observed:
 
 def projected(look: Look, line: ContractLine, terms: Terms, assumed: Observed) -> list[Event]:
     """What is still to come of a contract, from the side of ``by``."""
-    return reports.projected(look.read.books, terms, line.state, line.exercised, line.rules_version, assumed)
+    return reports.projected(
+        look.read.books, terms, line.state, line.exercised, line.rules_version, assumed, line.progress
+    )
 
 
 def _flow(event: Event) -> FlowLine:

@@ -320,17 +320,15 @@ def _projected(line: ContractLine, assumed: Observed, calendars: dict[str, Busin
     from dataclasses import replace
 
     from p2pledger.contracts.observed import Unplanned
+    from p2pledger.contracts.progress import remaining
     from p2pledger.contracts.running import State
     from p2pledger.contracts.terms import Terms
-    from p2pledger.contracts.types import contract_of
     from p2pledger.primitives.market.contracts import AgreeContract
 
     terms = Terms.decode(line.terms)
     told = replace(assumed, events=(Unplanned(line.exercised, "XD"),) if line.exercised else ())
-    contract = contract_of(
-        terms, told, 0, calendars.get(terms.calendar), line.rules_version or AgreeContract.rules_version
-    )
-    return contract.project(State.decode(line.state))
+    version = line.rules_version or AgreeContract.rules_version
+    return remaining(terms, told, calendars.get(terms.calendar), version, State.decode(line.state), line.progress)
 
 
 def _month(moment: int) -> str:

@@ -633,7 +633,7 @@ class UnitsLine:
 class ContractLine:
     """A contract: what was agreed, and how far it has come.
 
-    ``terms`` and ``state`` are canonical bytes, for ``p2pledger.contracts``. ``owed`` is what was not paid in time.
+    ``terms``, ``state`` and ``progress`` are canonical bytes, for ``p2pledger.contracts``. ``owed`` is overdue.
     ``next`` says what happens next. Its schedule is that of ``rules_version``, where 0 means version 4.
     """
 
@@ -650,6 +650,7 @@ class ContractLine:
     pledged: tuple[UnitsLine, ...]
     next: str
     rules_version: Annotated[int, since(5)] = 0
+    progress: Annotated[bytes, since(5)] = b""
 
 
 @dataclass(frozen=True, slots=True)

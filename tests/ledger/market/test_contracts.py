@@ -602,8 +602,9 @@ def test_no_terms_and_no_price_stop_the_ledger() -> None:
         world.wait_until(at(TODAY + 30 * step) - 5_000)
         for name in ("SHIBOR-6M", "600000"):
             publish(world, TODAY + 30 * step, chance.choice(("0.02", "-1", "-99", "100", "0", "9" * 24)), name=name)
-        while world.wait_until(max(at(TODAY + 30 * step), world.now_ms + 1)).due.cost:
-            pass
+        for hour in (0, 1):  # A month without blocks is an outage, after which a payer has another hour.
+            while world.wait_until(max(at(TODAY + 30 * step, hour), world.now_ms + 1)).due.cost:
+                pass
     ended = [row.status for _, row in world.books.rows(ContractRow) if row.ended_ms]
     assert len(set(ended)) > 1
     assert len(ended) > agreed_upon // 2

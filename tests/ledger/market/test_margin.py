@@ -91,7 +91,8 @@ def test_who_does_not_meet_a_call_is_closed_out_and_keeps_the_surplus() -> None:
     assert changes(world, before) == {}
     live(world, TODAY + 4)
     assert row_of(world, identifier).status is ContractStatus.DEFAULTED
-    moved = {("alice", "cash"): 1_000, ("bob", "cash"): -1_000, ("alice", "bond"): 946, ("bob", "bond"): -946}
+    # The last bond is worth 1.00 more than the rest of the debt, and that change comes back.
+    moved = {("alice", "cash"): 900, ("bob", "cash"): -900, ("alice", "bond"): 946, ("bob", "bond"): -946}
     assert (changes(world, before), world.free("bob", BOND)) == (moved, 54)
 
 

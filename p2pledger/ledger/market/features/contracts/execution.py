@@ -14,54 +14,63 @@ for a party that is short:
     until ``gracePeriod`` ends          no consequence
     from then on                        its collateral is also used to pay
     until ``delinquencyPeriod`` ends    arrears accrue ``delinquencyRate``, on a 365-day year
-    then                                it defaults
+    then                                it defaults (``close_out.py``)
 
-The defaulter's collateral goes to the other party up to the amount owed: the arrears and, for a loan, the outstanding
-balance. If money does not cover that, all pledged securities go, since they have no valuation here. A margin agreement
-(``margin.py``) values them, so under one the defaulter loses only enough to cover the contract's value.
+Each side has its own clock for these deadlines, which runs only while that side is at fault (``lateness.py``).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from enum import IntEnum
-from typing import Annotated, ClassVar, Final
+from collections.abc import Sequence
 
-from p2pledger.contracts.decimals import ONE, times
-from p2pledger.contracts.moments import DAY, day_of
+from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.running import Contract, State
-from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.valuation import Valuation
+from p2pledger.ledger.market.features.contracts.close_out import wind_up
+from p2pledger.ledger.market.features.contracts.forfeiture import close_out, default, exposure_of
+from p2pledger.ledger.market.features.contracts.lateness import (
+    advance_clocks,
+    is_at_fault,
+    is_short,
+    patience_of,
+    start_clocks,
+)
+from p2pledger.ledger.market.features.contracts.proceeds import has_matured, with_proceeds
+from p2pledger.ledger.market.features.contracts.rows import (
+    Clock,
+    ContractOf,
+    ContractRow,
+    ContractStatus,
+    MarginRow,
+    Owed,
+    Pledged,
+    Rest,
+    end,
+    hand_over,
+    pledges_of,
+    require_contract,
+    wake,
+)
 from p2pledger.ledger.market.features.contracts.terms import (
     FAULTS,
-    LOANS,
     RETRY_MS,
     calendar_of,
     cost_of,
-    end_of,
     next_ms,
     recorded_progress,
     recorded_rules,
-    resumed,
     unit_of,
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
-from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
+from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed, since
 
 __all__ = [
     "ContractOf",
@@ -81,135 +90,6 @@ __all__ = [
     "wake",
 ]
 
-_SHORT: Final = frozenset({Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS})
-"""What a payer has to answer for."""
-_BLOCKED: Final = int(AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.ORDERED)
-_YEAR_DAYS: Final = 365
-
-
-class ContractStatus(IntEnum):
-    """Where a contract stands. The numbers stand in rows."""
-
-    RUNNING = 0
-    UNTOLD = 1
-    LATE = 2
-    ENDED = 3
-    DISSOLVED = 4
-    DEFAULTED = 5
-
-
-@dataclass(frozen=True, slots=True)
-class Owed(Formed):
-    """What one side has to pay to the other."""
-
-    asset: bytes
-    payer: bytes
-    amount: int
-
-
-@dataclass(frozen=True, slots=True)
-class Rest(Formed):
-    """What is left of an asset below its smallest unit, in 10^-18 of the unit that people name, plus half of that
-    smallest unit: so what was paid so far is always the nearest whole number."""
-
-    asset: bytes
-    amount: int
-
-
-@dataclass(frozen=True, slots=True)
-class ContractRow(PartRow):
-    """A contract under its identifier, and how far it has come. It is kept when it has ended.
-
-    ``next_ms`` is when the ledger looks at it again, 0 if never. ``owed`` is what has not been paid since ``owed_at``,
-    a moment by the clocks of its calendar. ``exercised`` is the moment at which a right was used, or 0.
-    """
-
-    table: ClassVar[Table] = Table.CONTRACTS
-    kind: ClassVar[int] = 1
-
-    terms: AgreeContract
-    state: bytes
-    status: ContractStatus = ContractStatus.RUNNING
-    next_ms: int = 0
-    owed: tuple[Owed, ...] = ()
-    owed_at: int = 0
-    rests: tuple[Rest, ...] = ()
-    exercised: int = 0
-    ended_ms: int = 0
-    rules_version: Annotated[int, since(5)] = 0
-    """The version under which it was agreed (``terms.running``)."""
-    progress: Annotated[bytes, since(5)] = b""
-    """Says with ``state`` which events have happened (``contracts/progress.py``)."""
-
-    def contract(self, books: Books, place: BlockContext) -> Contract:
-        """Return its terms and pending events under today's calendar. InvalidInput if they cannot be computed."""
-        state = State.decode(self.state)
-        return resumed(books, place, self.terms, state, self.progress, self.rules_version, self.exercised)
-
-    def other(self, account: bytes) -> bytes:
-        """The other side."""
-        return self.terms.other if account == self.terms.by else self.terms.by
-
-
-@dataclass(frozen=True, slots=True)
-class ContractOf(PartRow):
-    """Under an account and a contract of its own: its key says all."""
-
-    table: ClassVar[Table] = Table.CONTRACTS
-    kind: ClassVar[int] = 2
-
-
-@dataclass(frozen=True, slots=True)
-class Pledged(PartRow):
-    """Under a contract, an account and an asset that it has pledged; how much: ENCUMBRANCES."""
-
-    table: ClassVar[Table] = Table.CONTRACTS
-    kind: ClassVar[int] = 3
-
-
-@dataclass(frozen=True, slots=True)
-class MarginRow(PartRow):
-    """Under a contract that runs: its margin agreement, and when it is valued next.
-
-    ``call`` is what a side has failed to pledge, if one has; it defaults on ``default_day``. ``untold`` names the value
-    that the last valuation lacked.
-    """
-
-    table: ClassVar[Table] = Table.CONTRACTS
-    kind: ClassVar[int] = 5
-
-    terms: AgreeMargin
-    next_ms: int = 0
-    call: tuple[Owed, ...] = ()
-    default_day: int = 0
-    untold: str = ""
-
-
-def require_contract(books: Books, identifier: bytes) -> ContractRow:
-    """One that has not ended; ``unknown_contract``, ``contract_ended``."""
-    row = books.row(ContractRow, ContractRow.key(identifier))
-    if row is None:
-        raise Refused(Reason.UNKNOWN_CONTRACT)
-    if row.ended_ms:
-        raise Refused(Reason.CONTRACT_ENDED, rule=f"it is {row.status.name.lower()}")
-    return row
-
-
-def pledges_of(books: Books, identifier: bytes) -> Iterator[tuple[bytes, bytes, int]]:
-    """(account, asset, amount) of all that is pledged for a contract."""
-    for key, _ in books.rows(Pledged, Pledged.prefix(identifier)):
-        account, asset = key[33:65], key[65:81]
-        yield account, asset, amount_in(books, asset, account, Spot(Bucket.PLEDGED, identifier))
-
-
-def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:
-    """Whether a refusal is the giver's fault. Nobody is to blame for lacking an asset that is blocked for everybody."""
-    return refusal.reason in _SHORT and not require_asset(books, asset).flags & _BLOCKED
-
-
-def _put(books: Books, identifier: bytes, row: ContractRow) -> None:
-    books.put(ContractRow, ContractRow.key(identifier), row)
-
 
 def begin(books: Books, agreed: AgreeContract, contract: Contract, place: BlockContext) -> None:
     """Writes a new contract, and puts its first moment into the queue."""
@@ -219,16 +99,6 @@ def begin(books: Books, agreed: AgreeContract, contract: Contract, place: BlockC
     for account in (agreed.by, agreed.other):
         books.put(ContractOf, ContractOf.key(account, agreed.id), ContractOf())
     _wait(books, place, agreed.id, row, contract)
-
-
-def wake(books: Books, identifier: bytes, row: ContractRow, time_ms: int) -> ContractRow:
-    """Lets the ledger look at a contract at another time."""
-    if row.next_ms:
-        unschedule(books, row.next_ms, DueKind.CONTRACT, identifier)
-    schedule(books, time_ms, DueKind.CONTRACT, identifier)
-    row = replace(row, next_ms=time_ms)
-    _put(books, identifier, row)
-    return row
 
 
 def _wait(books: Books, place: BlockContext, identifier: bytes, row: ContractRow, contract: Contract) -> None:
@@ -241,62 +111,137 @@ def _wait(books: Books, place: BlockContext, identifier: bytes, row: ContractRow
         wake(books, identifier, row, max(time_ms, place.time_ms))
 
 
-def end(
-    books: Books, place: BlockContext, identifier: bytes, row: ContractRow, status: ContractStatus, operation: int
-) -> None:
-    """Nothing more happens; what is pledged still is its owners' again."""
-    if row.next_ms:
-        unschedule(books, row.next_ms, DueKind.CONTRACT, identifier)
-    if (margin := books.row(MarginRow, MarginRow.key(identifier))) is not None:
-        unschedule(books, margin.next_ms, DueKind.MARGIN, identifier)
-        books.put(MarginRow, MarginRow.key(identifier), None)
-    # The contract has ended before its units are free, for an order may take them then.
-    _put(books, identifier, replace(row, status=status, next_ms=0, ended_ms=place.time_ms))
-    spot = Spot(Bucket.PLEDGED, identifier)
-    for account, asset, amount in list(pledges_of(books, identifier)):
-        books.put(Pledged, Pledged.key(identifier, account, asset), None)
-        if amount:
-            move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
-
-
-# By itself ------------------------------------------------------------------------------------------------------------
-
-
 def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: executes a contract's due events, or retries a payment."""
     row = books.row(ContractRow, ContractRow.key(reference))
     if row is None or row.ended_ms:
         return 1
-    mark, contract = books.mark(), None
+    mark, contract, cost = books.mark(), None, 0
     try:
         state = State.decode(row.state)
         contract = row.contract(books, place)
-        row = replace(row, progress=recorded_progress(contract, state))
-        time_ms = next_ms(books, contract, state)
+        row = replace(row, progress=recorded_progress(contract, state), blocked="")
+        time_ms, calendar = next_ms(books, contract, state), calendar_of(books, contract.terms)
         if not row.owed and (time_ms is None or time_ms > place.time_ms):  # The calendar has changed since.
             _wait(books, place, reference, row, contract)
+        elif (
+            not row.owed and place.has(Gate.EVENTS_HAPPEN_ONCE) and calendar.closed_day(calendar.day_of(place.time_ms))
+        ):
+            # Closing today has moved the event into the past.
+            wake(books, reference, row, calendar.next_settlement_ms(0, place.time_ms))
         else:
             # Nobody is late for as long as a price was missing, or the market was closed.
             asked_ms = place.time_ms if row.status is ContractStatus.UNTOLD else time_ms or 0
-            reckoned = row if row.owed else _reckoned(books, row, contract, state, asked_ms)
-            _settle(books, place, reference, reckoned, contract)
+            if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+                cost = _collect(books, place, _with_clocks(books, place, row, contract, asked_ms), contract)
+            else:
+                _settle(books, place, row if row.owed else _stepped(books, place, row, contract, asked_ms), contract)
     except FAULTS as error:
         books.back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":
             wake(books, reference, replace(row, status=ContractStatus.UNTOLD), place.time_ms + RETRY_MS)
-        else:  # It was tried to its end when it was agreed, but not with these prices and this calendar.
+        elif not place.has(Gate.CONTRACT_DEBTS_SURVIVE):
             end(books, place, reference, row, ContractStatus.DISSOLVED, 0)
-    return cost_of(contract)
+        elif contract is None:  # Its debts are unknown, so it must not end.
+            raise
+        else:  # It was tried to its end when it was agreed, but not with these prices and this calendar.
+            _end_early(books, place, row, row, contract, b"")
+    return cost + cost_of(contract)
 
 
-def _settle(books: Books, place: BlockContext, reference: bytes, row: ContractRow, contract: Contract) -> None:
-    """Pays what is owed, or says what becomes of who is short."""
-    patience = _patience(contract.terms, row.owed_at, calendar_of(books, contract.terms).day_of(place.time_ms))
-    owed = tuple([replace(each, amount=patience.with_penalty(each.amount)) for each in row.owed])
-    margin = books.row(MarginRow, MarginRow.key(reference))
-    # Margin was taken for the last payment, so nobody has to have that twice.
-    is_prepaid = margin is not None and contract.due_after(State.decode(row.state)) is None
-    short, is_forbidden = _pay(books, place, reference, row, owed, with_pledged=patience.is_grace_over or is_prepaid)
+def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:
+    """The contract after its next moment, with the payments of that moment. They are payable since ``asked_ms``."""
+    events, state = contract.step(State.decode(row.state))
+    exact = {each.asset: each.amount for each in row.rests}
+    for event in events:
+        if event.payoff:
+            asset = asset_id(event.currency)
+            exact[asset] = exact.get(asset, unit_of(books, asset) // 2) + event.payoff
+    amounts, rests = {}, []
+    for asset, payoff in sorted(exact.items()):
+        amounts[asset], rest = divmod(payoff, unit_of(books, asset))
+        rests.append(Rest(asset, rest))
+    owed_at = max(state.time, calendar_of(books, contract.terms).day_of(asked_ms) * DAY)
+    row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
+    return replace(row.owing(place, amounts), owed_at=owed_at, rests=tuple(rests))
+
+
+def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:
+    """The contract with its open payments, and both clocks brought up to the block's time."""
+    if not row.owed:
+        return start_clocks(place, _stepped(books, place, row, contract, asked_ms), asked_ms)
+    if not row.clocks:
+        # Version 4 did not record who was at fault. A sole payer was; of two, the one that is short now.
+        mark, payers = books.mark(), {each.payer for each in row.owed}
+        short, is_forbidden = _pay(books, place, row, ())
+        books.back_to(mark)
+        late = set() if is_forbidden else short if len(payers) > 1 else payers
+        due_ms = calendar_of(books, contract.terms).settlement_ms(row.owed_at // DAY)
+        sides = (row.terms.by, row.terms.other)
+        clocks = [Clock(side, row.next_ms) if side in late else Clock(side, due_ms, True) for side in sides]
+        row = replace(row, clocks=tuple(clocks), tried_ms=row.next_ms)
+    return advance_clocks(place, row)
+
+
+def _is_prepaid(books: Books, row: ContractRow, contract: Contract) -> bool:
+    """Whether margin was taken for this payment, the last one, so that nobody needs that money twice."""
+    has_margin = books.row(MarginRow, MarginRow.key(row.terms.id)) is not None
+    return has_margin and contract.due_after(State.decode(row.state)) is None
+
+
+def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
+    """Make the open payments, or apply each side's deadlines. Return the cost beyond that of the terms."""
+    amounts, cost = with_proceeds(books, row, row.owed_to_by())
+    row, calendar = row.owing(place, amounts), calendar_of(books, contract.terms)
+    patience = {
+        each.account: patience_of(contract.terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks
+    }
+    owed = [Owed.of(place, each.asset, each.payer, patience[each.payer].with_penalty(each.total)) for each in row.owed]
+    is_prepaid, charged = _is_prepaid(books, row, contract), replace(row, owed=tuple(owed))
+    secured = [
+        each for each in owed if is_prepaid or patience[each.payer].is_grace_over or has_matured(books, each.asset)
+    ]
+    short, is_forbidden = _pay(books, place, charged, secured)
+    if not short and not is_forbidden:
+        _wait(books, place, row.terms.id, row, contract)
+        return cost
+    late = set() if is_forbidden else short
+    # A side whose clock was stopped until now gets one more attempt.
+    over = [
+        each.account
+        for each in row.clocks
+        if each.account in late and patience[each.account].is_over and not each.is_stopped
+    ]
+    row = replace(row, clocks=tuple([replace(each, is_stopped=each.account not in late) for each in row.clocks]))
+    if over:
+        _end_early(books, place, row, charged, contract, over[0] if len(over) == 1 else b"")
+    else:
+        wake(books, row.terms.id, replace(row, status=ContractStatus.LATE), place.time_ms + RETRY_MS)
+    return cost
+
+
+def _end_early(
+    books: Books, place: BlockContext, row: ContractRow, charged: ContractRow, contract: Contract, defaulter: bytes
+) -> None:
+    """Close out ``charged``, which is the row with its penalties, or record in the row why that has to wait."""
+    try:
+        status, blocked = ContractStatus.LATE, wind_up(books, place, charged, contract, defaulter)
+    except InvalidInput as error:
+        if error.code != "not_observed":
+            raise
+        status, blocked = ContractStatus.UNTOLD, error.what
+    if blocked:
+        wake(books, row.terms.id, replace(row, status=status, blocked=blocked), place.time_ms + RETRY_MS)
+
+
+def _settle(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> None:
+    """``_collect`` up to rules version 4, where both sides share the calendar's clock."""
+    reference = row.terms.id
+    patience = patience_of(contract.terms, row.owed_at, calendar_of(books, contract.terms).day_of(place.time_ms))
+    owed = tuple([Owed.of(place, each.asset, each.payer, patience.with_penalty(each.amount)) for each in row.owed])
+    margin, charged = books.row(MarginRow, MarginRow.key(reference)), replace(row, owed=owed)
+    is_secured = patience.is_grace_over or _is_prepaid(books, row, contract)
+    short, is_forbidden = _pay(books, place, charged, owed if is_secured else ())
     if not short and not is_forbidden:
         _wait(books, place, reference, row, contract)
     elif is_forbidden or not patience.is_over:
@@ -304,165 +249,32 @@ def _settle(books: Books, place: BlockContext, reference: bytes, row: ContractRo
     elif len(short) > 1:
         end(books, place, reference, row, ContractStatus.DISSOLVED, 0)
     elif margin is not None:
-        close_out(books, place, replace(row, owed=owed), margin.terms, contract, *short)
+        close_out(books, place, charged, margin.terms, contract, *short)
     else:
-        _default(books, place, reference, row, contract, owed, *short)
+        default(books, place, reference, row, contract, owed, *short)
 
 
-def _reckoned(books: Books, row: ContractRow, contract: Contract, state: State, asked_ms: int) -> ContractRow:
-    """The contract behind its next moment, and what is to be paid then. It can be paid since ``asked_ms``."""
-    events, state = contract.step(state)
-    exact = {each.asset: each.amount for each in row.rests}
-    for event in events:
-        if event.payoff:
-            asset = asset_id(event.currency)
-            exact[asset] = exact.get(asset, unit_of(books, asset) // 2) + event.payoff
-    owed, rests = [], []
-    for asset, payoff in sorted(exact.items()):
-        amount, rest = divmod(payoff, unit_of(books, asset))
-        if amount:
-            payer = row.terms.other if amount > 0 else row.terms.by
-            owed.append(Owed(asset, payer, min(abs(amount), U64_MAX)))
-        rests.append(Rest(asset, rest))
-    owed_at = max(state.time, calendar_of(books, contract.terms).day_of(asked_ms) * DAY)
-    row = replace(row, progress=recorded_progress(contract, state))
-    return replace(row, state=state.encode(), owed=tuple(owed), owed_at=owed_at, rests=tuple(rests))
+def _pay(books: Books, place: BlockContext, row: ContractRow, secured: Sequence[Owed]) -> tuple[set[bytes], bool]:
+    """Make all open payments or none; those in ``secured`` come from collateral first.
 
-
-@dataclass(frozen=True, slots=True)
-class _Patience:
-    """What the terms say to somebody who is short, on a day."""
-
-    is_grace_over: bool
-    is_over: bool
-    penalty: int
-    """A part of what he owes; ``ONE`` is all of it."""
-
-    def with_penalty(self, amount: int) -> int:
-        return min(amount + amount * self.penalty // ONE, U64_MAX)
-
-
-def _patience(terms: Terms, owed_at: int, today: int) -> _Patience:
-    grace = end_of(owed_at, terms.gracePeriod)
-    last = end_of(grace, terms.delinquencyPeriod)
-    days_late = max(0, today - day_of(grace))
-    penalty = max(0, terms.delinquencyRate) * days_late // _YEAR_DAYS
-    return _Patience(today >= day_of(grace), today >= day_of(last), penalty)
-
-
-def _pay(
-    books: Books,
-    place: BlockContext,
-    identifier: bytes,
-    row: ContractRow,
-    owed: tuple[Owed, ...],
-    *,
-    with_pledged: bool,
-) -> tuple[set[bytes], bool]:
-    """Pays everything or nothing. Who could not pay, and whether a rule about an asset forbids a payment.
-
-    The latter is nobody's fault, as when the payee may not hold it or money is in quarantine: then nobody defaults.
+    Return the sides that are short, and whether a rule about an asset forbids a payment. That is nobody's fault, as
+    when the payee may not hold the asset or money is in quarantine.
     """
     mark, short, is_forbidden = books.mark(), set(), False
-    for each in owed:
-        pledged = 0
-        if with_pledged:
-            pledged = min(each.amount, amount_in(books, each.asset, each.payer, Spot(Bucket.PLEDGED, identifier)))
+    for each in row.owed:
+        asset, payer, pledged = each.asset, each.payer, 0
+        if each in secured:
+            pledged = min(each.total, amount_in(books, asset, payer, Spot(Bucket.PLEDGED, row.terms.id)))
+        rest = Movement(asset, payer, FREE_SPOT, row.other(payer), FREE_SPOT, each.total - pledged, Cause.OWNER, 0)
         try:
-            _hand_over(books, place, identifier, row, each.asset, each.payer, pledged)
-            if each.amount > pledged:
-                payee, amount = row.other(each.payer), each.amount - pledged
-                cause = Cause.OWNER
-                move(books, place, Movement(each.asset, each.payer, FREE_SPOT, payee, FREE_SPOT, amount, cause, 0))
+            hand_over(books, place, row, asset, payer, pledged)
+            if rest.amount:
+                move(books, place, rest)
         except Refused as refusal:
-            if is_short(books, each.asset, refusal):
-                short.add(each.payer)
+            if is_at_fault(books, place, rest, refusal):
+                short.add(payer)
             else:
                 is_forbidden = True
     if short or is_forbidden:
         books.back_to(mark)
     return short, is_forbidden
-
-
-def _hand_over(
-    books: Books, place: BlockContext, identifier: bytes, row: ContractRow, asset: bytes, payer: bytes, amount: int
-) -> None:
-    """Of what one side has pledged, so much to the other."""
-    if amount:
-        spot, payee = Spot(Bucket.PLEDGED, identifier), row.other(payer)
-        move(books, place, Movement(asset, payer, spot, payee, FREE_SPOT, amount, Cause.SETTLEMENT, 0))
-
-
-def _lent(books: Books, row: ContractRow, contract: Contract, moment: int) -> tuple[bytes, int]:
-    """What is lent, with its interest, in the money in which it is paid."""
-    state, terms = State.decode(row.state), contract.terms
-    lender = row.terms.by if contract.sign > 0 else row.terms.other
-    is_paid_out = state.notional and all(each.payer != lender for each in row.owed)
-    if is_paid_out and contract.tick(moment) > state.tick:
-        contract.family.accrue(contract, state, contract.tick(moment))
-    lent, paid_in = max(0, state.notional + state.accrued), terms.settlementCurrency or terms.currency
-    if paid_in != terms.currency:
-        rate = contract.observed.value(f"{terms.currency}/{paid_in}", moment, "settlementCurrency")
-        lent = times(lent, rate)
-    money = asset_id(paid_in)
-    return money, lent // unit_of(books, money)
-
-
-def _default(
-    books: Books,
-    place: BlockContext,
-    identifier: bytes,
-    row: ContractRow,
-    contract: Contract,
-    owed: tuple[Owed, ...],
-    payer: bytes,
-) -> None:
-    """Collateral goes to the other side up to what he owes; in money first, then whatever there is."""
-    claims = {each.asset: each.amount for each in owed if each.payer == payer}
-    borrower = row.terms.other if contract.sign > 0 else row.terms.by
-    if contract.terms.contractType in LOANS:
-        money, lent = _lent(books, row, contract, row.owed_at)
-        if payer == borrower:
-            claims[money] = claims.get(money, 0) + lent
-        elif lent:  # Nobody pays it back any more, so it is not for him to pay as well.
-            claims.clear()
-    pledged = {asset: amount for account, asset, amount in pledges_of(books, identifier) if account == payer}
-    taken = {asset: min(amount, claims.get(asset, 0)) for asset, amount in pledged.items()}
-    if any(taken.get(asset, 0) < claim for asset, claim in claims.items()):
-        taken |= {asset: amount for asset, amount in pledged.items() if asset not in claims}
-    for asset, amount in taken.items():
-        _hand_over(books, place, identifier, row, asset, payer, amount)
-    end(books, place, identifier, row, ContractStatus.DEFAULTED, 0)
-
-
-def exposure_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: Contract, day: int) -> int:
-    """What a contract is worth to its side ``by``, in smallest units of the margin's money.
-
-    A mark includes payments that are late. Without one it is what is lent, with them: so a loan that was never paid out
-    is worth nothing. When only a last payment in that money is left, the contract is worth it, whatever the mark says.
-    """
-    late = sum(each.amount if each.payer == row.terms.other else -each.amount for each in row.owed)
-    if [each.asset for each in row.owed] == [margin.money] and contract.due_after(State.decode(row.state)) is None:
-        return late
-    if margin.mark:
-        value = contract.observed.value(margin.mark, day * DAY, "mark")
-        return abs(value) // unit_of(books, margin.money) * (1 if value > 0 else -1)
-    return contract.sign * _lent(books, row, contract, day * DAY)[1] + late
-
-
-def close_out(
-    books: Books, place: BlockContext, row: ContractRow, margin: AgreeMargin, contract: Contract, debtor: bytes
-) -> None:
-    """A default under a margin agreement. The other side gets what the contract is worth to it: money first, then
-    eligible assets at their price without haircut. Only if these are not enough does it get the others, whole."""
-    identifier, today = margin.contract, calendar_of(books, contract.terms).day_of(place.time_ms)
-    valuation = Valuation(books, contract.observed, margin.money, today)
-    claim = exposure_of(books, row, margin, contract, today) * (1 if debtor == row.terms.other else -1)
-    pledged = {asset: amount for account, asset, amount in pledges_of(books, identifier) if account == debtor}
-    for asset in (margin.money, *(each.asset for each in margin.eligible)):
-        units = valuation.units_for(asset, claim, pledged.pop(asset, 0))
-        claim -= valuation.worth(asset, units)
-        _hand_over(books, place, identifier, row, asset, debtor, units)
-    for asset, amount in pledged.items() if claim > 0 else ():
-        _hand_over(books, place, identifier, row, asset, debtor, amount)
-    end(books, place, identifier, row, ContractStatus.DEFAULTED, 0)

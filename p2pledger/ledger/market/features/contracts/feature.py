@@ -12,14 +12,14 @@ from p2pledger.ledger.market.feature import (
     View,
 )
 from p2pledger.ledger.market.features.contracts import margin, reports, rules, views
-from p2pledger.ledger.market.features.contracts.execution import (
+from p2pledger.ledger.market.features.contracts.execution import execute_contract
+from p2pledger.ledger.market.features.contracts.invariants import check_contracts
+from p2pledger.ledger.market.features.contracts.rows import (
     ContractOf,
     ContractRow,
     MarginRow,
     Pledged,
-    execute_contract,
 )
-from p2pledger.ledger.market.features.contracts.invariants import check_contracts
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books, Readable
-from p2pledger.ledger.market.features.contracts.execution import ContractOf, ContractRow
+from p2pledger.ledger.market.features.contracts.rows import ContractOf, ContractRow
 from p2pledger.ledger.market.holdings.due import DueKind, is_scheduled
 
 

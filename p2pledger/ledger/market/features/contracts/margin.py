@@ -6,10 +6,11 @@ published price less the haircut.
 
     too little collateral    the ledger pledges the rest from the debtor's free money, in full or not at all
     too little free money    a margin call: the debtor gets a task, and the ledger retries hourly
-    ``gracePeriod`` ends     the debtor defaults (``execution.close_out``)
+    ``gracePeriod`` ends     the debtor defaults (``close_out.py``)
     excess collateral        money is returned; securities stay until the other party releases them
 
-Without a fresh value nothing moves, no party defaults, and the publishers get a task.
+Without a fresh value nothing moves, no party defaults, and the publishers get a task. An outage
+postpones the default by its length, in whole days.
 """
 
 from __future__ import annotations
@@ -24,14 +25,14 @@ from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.valuation import Valuation, is_haircut
-from p2pledger.ledger.market.features.contracts.execution import (
+from p2pledger.ledger.market.features.contracts.close_out import value_of, wind_up
+from p2pledger.ledger.market.features.contracts.forfeiture import close_out, exposure_of
+from p2pledger.ledger.market.features.contracts.lateness import is_at_fault, outage_ms
+from p2pledger.ledger.market.features.contracts.rows import (
     ContractRow,
     MarginRow,
     Owed,
     Pledged,
-    close_out,
-    exposure_of,
-    is_short,
     pledges_of,
     require_contract,
 )
@@ -48,6 +49,7 @@ from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
@@ -55,6 +57,7 @@ from p2pledger.primitives.market.contracts import AgreeMargin
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.rates import NO_RATE
 
 __all__ = ["RULES", "call_margin"]
@@ -110,10 +113,12 @@ def call_margin(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: values a contract and adjusts its collateral."""
     row, margin = require_contract(books, reference), books.row(MarginRow, MarginRow.key(reference))
     assert margin is not None, "margin is due that nobody has agreed on"
+    if margin.call and (lost_ms := outage_ms(place, margin.next_ms)):
+        margin = replace(margin, default_day=margin.default_day + (lost_ms + DAY_MS - 1) // DAY_MS)
     contract, mark = None, books.mark()
     try:
         contract = row.contract(books, place)
-        _adjust(books, place, row, replace(margin, untold=""), contract)
+        _adjust(books, place, row, replace(margin, untold="", blocked=""), contract)
     except FAULTS as error:
         books.back_to(mark)
         untold = error.what if isinstance(error, InvalidInput) and error.code == "not_observed" else ""
@@ -128,10 +133,13 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
         _wake(books, margin, next_day_ms)
         return
     valuation = Valuation(books, contract.observed, terms.money, today)
-    exposure = exposure_of(books, row, terms, contract, today)
+    keeps_debts = place.has(Gate.CONTRACT_DEBTS_SURVIVE)
+    exposure = (value_of if keeps_debts else exposure_of)(books, row, terms, contract, today)
     debtor = row.terms.other if exposure > 0 else row.terms.by
     _give_back(books, place, terms, row.other(debtor), U64_MAX)
-    missing = min(max(0, abs(exposure) - terms.threshold) - _cover(valuation, terms, debtor), U64_MAX)
+    missing = max(0, abs(exposure) - terms.threshold) - _cover(valuation, terms, debtor)
+    if not place.has(Gate.EXACT_CONTRACT_AMOUNTS):
+        missing = min(missing, U64_MAX)
     if -missing >= terms.minimum_transfer:
         _give_back(books, place, terms, debtor, -missing)
     if missing < max(1, terms.minimum_transfer) or not _is_short(books, place, terms, debtor, missing):
@@ -140,11 +148,13 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
     default_day = margin.default_day
     if [each.payer for each in margin.call] != [debtor]:
         default_day = day_of(end_of(today * DAY, contract.terms.gracePeriod))
-    if today >= default_day:
-        close_out(books, place, row, terms, contract, debtor)
-    else:
-        called = replace(margin, call=(Owed(terms.money, debtor, missing),), default_day=default_day)
+    called = replace(margin, call=(Owed.of(place, terms.money, debtor, missing),), default_day=default_day)
+    if today < default_day or outage_ms(place, margin.next_ms):
         _wake(books, called, place.time_ms + RETRY_MS)
+    elif not keeps_debts:
+        close_out(books, place, row, terms, contract, debtor)
+    elif blocked := wind_up(books, place, row, contract, debtor):
+        _wake(books, replace(called, blocked=blocked), place.time_ms + RETRY_MS)
 
 
 def _cover(valuation: Valuation, terms: AgreeMargin, side: bytes) -> int:
@@ -166,10 +176,11 @@ def _give_back(books: Books, place: BlockContext, terms: AgreeMargin, side: byte
 def _is_short(books: Books, place: BlockContext, terms: AgreeMargin, side: bytes, amount: int) -> bool:
     """Pledges free money; whether that failed by the side's own fault. A quarantine of the money is none."""
     spot = Spot(Bucket.PLEDGED, terms.contract)
+    movement = Movement(terms.money, side, FREE_SPOT, side, spot, amount, Cause.OWNER, 0)
     try:
-        move(books, place, Movement(terms.money, side, FREE_SPOT, side, spot, amount, Cause.OWNER, 0))
+        move(books, place, movement)
     except Refused as refusal:
-        return is_short(books, terms.money, refusal)
+        return is_at_fault(books, place, movement, refusal)
     books.put(Pledged, Pledged.key(terms.contract, side, terms.money), Pledged())
     return False
 

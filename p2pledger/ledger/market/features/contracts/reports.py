@@ -8,9 +8,9 @@ from typing import Final
 from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.observed import Observed, Unplanned
+from p2pledger.contracts.progress import remaining
 from p2pledger.contracts.running import Event, State
 from p2pledger.contracts.terms import Terms
-from p2pledger.contracts.types import contract_of
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
 from p2pledger.ledger.market.feature import (
@@ -19,7 +19,7 @@ from p2pledger.ledger.market.feature import (
     UnknownFlows,
     direction,
 )
-from p2pledger.ledger.market.features.contracts.execution import (
+from p2pledger.ledger.market.features.contracts.rows import (
     ContractOf,
     ContractRow,
     ContractStatus,
@@ -55,6 +55,8 @@ def _contract_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> I
         return
     needed, what = needed_by(read, row)
     operation = "transfer" if row.status is ContractStatus.LATE else "publish_value"
+    if row.blocked and row.status is ContractStatus.LATE:
+        operation = "release_collateral"
     for account in needed & accounts:
         yield TaskLine(operation, identifier, account, row.next_ms, what)
 
@@ -63,7 +65,7 @@ def _margin_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> Ite
     margin = read.books.row(MarginRow, MarginRow.key(identifier))
     if margin is not None:
         needed, what = margin_needs(read, require_contract(read.books, identifier), margin)
-        operation = "publish_value" if margin.untold else "secure_contract"
+        operation = "publish_value" if margin.untold else "release_collateral" if margin.blocked else "secure_contract"
         for account in needed & accounts:
             yield TaskLine(operation, identifier, account, margin.next_ms, what)
 
@@ -92,15 +94,19 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 
 
 def projected(
-    books: Books, terms: Terms, state: bytes, exercised: int, rules_version: int, assumed: Observed
+    books: Books,
+    terms: Terms,
+    state: bytes,
+    exercised: int,
+    rules_version: int,
+    assumed: Observed,
+    progress: bytes = b"",
 ) -> list[Event]:
     """Return the remaining events of a contract, from the side of ``by``. InvalidInput if a value is unknown."""
     calendars = {row.name: row.is_business_day for _, row in books.rows(CalendarRow)}
     observed = replace(assumed, events=(Unplanned(exercised, "XD"),) if exercised else ())
-    contract = contract_of(
-        terms, observed, 0, calendars.get(terms.calendar), rules_version or AgreeContract.rules_version
-    )
-    return contract.project(State.decode(state))
+    version = rules_version or AgreeContract.rules_version
+    return remaining(terms, observed, calendars.get(terms.calendar), version, State.decode(state), progress)
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | UnknownFlows]:
@@ -117,7 +123,13 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
             )
         try:
             events = projected(
-                books, Terms.decode(row.terms.terms), row.state, row.exercised, row.rules_version, Observed()
+                books,
+                Terms.decode(row.terms.terms),
+                row.state,
+                row.exercised,
+                row.rules_version,
+                Observed(),
+                row.progress,
             )
             payments = [(asset_id(event.currency), event) for event in events if event.payoff]
         except InvalidInput:

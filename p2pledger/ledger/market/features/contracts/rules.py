@@ -14,11 +14,11 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders, permissions
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.published import PublishedValue, published_key
-from p2pledger.ledger.market.features.contracts.execution import (
+from p2pledger.ledger.market.features.contracts.execution import begin
+from p2pledger.ledger.market.features.contracts.rows import (
     ContractRow,
     ContractStatus,
     Pledged,
-    begin,
     end,
     pledges_of,
     require_contract,
@@ -208,7 +208,7 @@ class EndContractRule:
     who may     both sides together
     signed by   both, first who agreed on it as by
     needs       a contract that has not ended
-    changes     the contract is dissolved: nothing more is paid, and what is pledged is free again
+    changes     the contract is dissolved: both sides write off its debts, and what is pledged is free again
     refuses     (unknown_contract), contract_ended, not_permitted
     """
 

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from p2pledger.contracts.running import State
-from p2pledger.ledger.market.features.contracts.execution import (
+from p2pledger.ledger.market.features.contracts.rows import (
     ContractOf,
     ContractRow,
     ContractStatus,
     MarginRow,
     pledges_of,
 )
-from p2pledger.ledger.market.features.contracts.terms import running
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput
@@ -67,6 +66,7 @@ def _line(read: Reading, identifier: bytes, row: ContractRow) -> ContractLine:
         ),
         _next(read, row),
         row.rules_version,
+        row.progress,
     )
 
 
@@ -85,12 +85,19 @@ def untold_text(read: Reading, publishers: tuple[bytes, ...], what: str, next_ms
     return f"{names} has to publish {what}; the ledger tries again at {time_text(next_ms)}"
 
 
+def _blocked(row: ContractRow, why: str) -> tuple[set[bytes], str]:
+    text = f"the close-out waits until the creditor can receive the collateral, or releases it ({why})"
+    return {row.terms.by, row.terms.other}, text
+
+
 def margin_needs(read: Reading, row: ContractRow, margin: MarginRow) -> tuple[set[bytes], str]:
     """Whom a margin agreement waits for, and what they have to do."""
     if margin.untold:
         return set(row.terms.publishers), untold_text(read, row.terms.publishers, margin.untold, margin.next_ms)
+    if margin.blocked:
+        return _blocked(row, margin.blocked)
     for call in margin.call:
-        amount = f"{amount_text(call.amount, read.decimals(call.asset))} {asset_text(call.asset)}"
+        amount = f"{amount_text(call.total, read.decimals(call.asset))} {asset_text(call.asset)}"
         until = f"or defaults on {day_text(margin.default_day)}"
         return {call.payer}, f"margin call: {read.called(call.payer)} has to cover {amount} more, {until}"
     return set(), f"margin is valued at {time_text(margin.next_ms)}"
@@ -99,16 +106,21 @@ def margin_needs(read: Reading, row: ContractRow, margin: MarginRow) -> tuple[se
 def needed_by(read: Reading, row: ContractRow) -> tuple[set[bytes], str]:
     """Whom a contract waits for, and what they have to do."""
     again = f"the ledger tries again at {time_text(row.next_ms)}"
+    if row.blocked and row.status is ContractStatus.UNTOLD:
+        return set(row.terms.publishers), untold_text(read, row.terms.publishers, row.blocked, row.next_ms)
+    if row.blocked:
+        return _blocked(row, row.blocked)
     if row.owed:
         owed = "; ".join(
-            f"{read.called(each.payer)} has to pay {amount_text(each.amount, read.decimals(each.asset))} "
+            f"{read.called(each.payer)} has to pay {amount_text(each.total, read.decimals(each.asset))} "
             f"{asset_text(each.asset)}"
             for each in row.owed
         )
-        return {each.payer for each in row.owed}, f"{owed}; {again}"
+        late = {each.account for each in row.clocks if not each.is_stopped}
+        return late or {each.payer for each in row.owed}, f"{owed}; {again}"
     state = State.decode(row.state)
     try:
-        running(read.books, row.terms, row.exercised, state.time, row.rules_version).step(state)
+        row.contract(read.books, read.place).step(state)
     except InvalidInput as error:
         return set(row.terms.publishers), untold_text(read, row.terms.publishers, error.what, row.next_ms)
     return set(), again

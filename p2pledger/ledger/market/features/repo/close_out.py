@@ -1,7 +1,7 @@
 """Close-out netting: ends everything under a master agreement and nets it to one sum.
 
 Securities whose title has passed stay in place and are set off against the cash. The net debtor's pledges pay the sum,
-and other pledges are released. The remainder is a money debt, which may be a surplus owed to the defaulter.
+and other pledges are released. The remainder is an obligation, which may be a surplus owed to the defaulter.
 
 The closing side states the prices that it obtained. The ledger cannot observe an external sale, so it requires them to
 be within the agreed tolerance of the published prices.
@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.ledger.market.features.repo.checks import (
     require,
     require_in_force,
@@ -46,6 +47,7 @@ from p2pledger.ledger.rule import (
     Rule,
     require_asset,
 )
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
@@ -101,7 +103,9 @@ class CloseOutReposRule:
             if debt.money == operation.money:
                 put_debt(books, debt, 0)
         queued_ms = require_agreement(books, identifier).next_ms
-        put_agreement(books, AgreementRow(row.terms, next_ms=queued_ms, net_payer=debtor, net_sum=net_sum), 0)
+        put_agreement(
+            books, AgreementRow(row.terms, next_ms=queued_ms, net_payer=debtor, net_sum=min(net_sum, U64_MAX)), 0
+        )
         _pay(prices, place, operation, pledges, debtor, net_sum)
 
 
@@ -157,6 +161,9 @@ def _pay(
     release.make(books, place)
     if left:  # Below zero it is the change for the last unit taken.
         payer, payee = (debtor, creditor) if left > 0 else (creditor, debtor)
+        if place.has(Gate.CONTRACT_DEBTS_SURVIVE):
+            owe(books, place, payer, payee, money, abs(left), DebtCause.REPO, prices.terms.id)
+            return
         debt = debt_of(books, prices.terms.id, payer, payee, money)
         put_debt(books, replace(debt, amount=min(debt.amount + abs(left), U64_MAX)), place.time_ms)
 

@@ -22,6 +22,7 @@ from p2pledger.ledger.rule import (
     BlockContext,
     Refused,
 )
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.repos import (
@@ -37,7 +38,7 @@ class Prices:
     """Today's prices under an agreement, in smallest units. Refuses ``stale_price`` where none is young enough."""
 
     def __init__(self, books: Books, place: BlockContext, terms: AgreeRepoTerms, *, with_haircuts: bool = True) -> None:
-        self.books, self.terms = books, terms
+        self.books, self.place, self.terms = books, place, terms
         self.day = require_calendar(books, terms.calendar).day_of(place.time_ms)
         told = Published(books=books, publishers=terms.publishers, greatest_age=terms.greatest_age)
         self._valuation = Valuation(books, told, terms.money, self.day)
@@ -95,12 +96,15 @@ def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
     terms, net = prices.terms, 0
     for row in repos:
         if row.is_running:
-            owed = row.repurchase_price(prices.day) - (prices.worth(row.asset, row.units) if row.passes_title else 0)
+            owed = row.amount_due(prices.place, prices.day) - (
+                prices.worth(row.asset, row.units) if row.passes_title else 0
+            )
             net += owed if row.seller == terms.by else -owed
     for debt in debts_under(prices.books, terms.id):
         if debt.money == terms.money:
             net += debt.amount if debt.payer == terms.by else -debt.amount
-    return terms.by if net > 0 else terms.other, min(abs(net), U64_MAX)
+    amount = abs(net) if prices.place.has(Gate.EXACT_CONTRACT_AMOUNTS) else min(abs(net), U64_MAX)
+    return terms.by if net > 0 else terms.other, amount
 
 
 def shortfall(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.features.contracts.execution import is_short
+from p2pledger.ledger.market.features.contracts.lateness import is_at_fault
 from p2pledger.ledger.market.features.repo.rows import (
     Delay,
     RepoRow,
@@ -24,6 +24,7 @@ from p2pledger.ledger.rule import (
     BlockContext,
     Refused,
 )
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 
@@ -62,17 +63,21 @@ class Delivery:
 
     def attempt(self, books: Books, place: BlockContext) -> Delay | None:
         """For due work: moves everything, or moves nothing and says why, and who is short."""
-        mark, why, short = books.mark(), "", set()
+        mark, why, short, is_forbidden = books.mark(), "", set(), False
         for movement in self._movements():
             try:
                 move(books, place, movement)
             except Refused as refusal:
                 why = why or f"{asset_text(movement.asset)}: {refusal.rule or refusal.reason.title}"
-                if account := _at_fault(books, movement, refusal):
+                if account := _at_fault(books, place, movement, refusal):
                     short.add(account)
+                else:
+                    is_forbidden = True
         if not why:
             return None
         books.back_to(mark)
+        if is_forbidden and place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):  # It would fail whatever the sides did.
+            short.clear()
         return Delay(why, tuple(sorted(short)))
 
     def _movements(self) -> Iterator[Movement]:
@@ -95,7 +100,7 @@ class Delivery:
                 yield Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, code)
 
 
-def _at_fault(books: Books, movement: Movement, refusal: Refused) -> bytes | None:
+def _at_fault(books: Books, place: BlockContext, movement: Movement, refusal: Refused) -> bytes | None:
     if refusal.reason is Reason.INELIGIBLE:
         return movement.target
-    return movement.source if is_short(books, movement.asset, refusal) else None
+    return movement.source if is_at_fault(books, place, movement, refusal) else None

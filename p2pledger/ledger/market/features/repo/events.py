@@ -119,14 +119,16 @@ class RepriceRepoRule:
         require(row.repo_kind is not RepoKind.PLEDGE, "a pledge lends no cash: adjust its collateral")
         cash = prices.worth(row.asset, row.units)
         day = max(row.owed_day, prices.day) if row.is_running else row.owed_day
-        owed = row.repurchase_price(day) + cash - row.cash
+        owed = row.amount_due(place, day) + cash - row.cash
         require(min(cash, owed) > 0, f"{asset_text(row.asset)} is worth nothing")
         require_room(0, max(cash, owed))
         if cash > row.cash:
             require_unordered_side(books, place, prices.terms, row.seller)
         if row.is_running:
             delivery.transfer(row.money, row.buyer, row.seller, cash - row.cash)
-        _change(books, place, delivery, row, replace(row, cash=cash, owed=owed, owed_day=day))
+        after = replace(row, cash=cash, owed=owed, owed_day=day)
+        require_room(0, after.amount_due(place, row.rate_day))  # The successor's row must hold it.
+        _change(books, place, delivery, row, after)
 
 
 class SubstituteRepoRule:
@@ -168,7 +170,7 @@ class ChangeRepoRateRule:
     needs       an open repo that is not to be rolled; a business day to come, from its start to before its end; no
                 order over what the seller has pledged
     changes     on that day a new repo replaces it and takes over its interest; nothing moves
-    refuses     (unknown_repo), bad_repo, not_permitted, order_stops
+    refuses     (unknown_repo), bad_repo, not_permitted, order_stops, overflow
     """
 
     def must_sign(self, books: Books, operation: ChangeRepoRate) -> Iterator[bytes]:
@@ -180,6 +182,7 @@ class ChangeRepoRateRule:
         require(row.start_day <= day < (row.end_day or day + 1), "the day is not within the term")
         require(not row.roll_to, "a roll is agreed: change the rate of the new repo")
         require_unordered_side(books, place, prices.terms, row.seller)
+        require_room(0, row.amount_due(place, day))  # The successor's row must hold it.
         put_repo(books, place, replace(row, rate_day=day, next_rate=operation.rate))
 
 

@@ -15,6 +15,7 @@ from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
+from p2pledger.ledger.market.features.contracts.lateness import outage_ms
 from p2pledger.ledger.market.features.repo.cover import margin_of
 from p2pledger.ledger.market.features.repo.deadlines import delayed, retry_ms
 from p2pledger.ledger.market.features.repo.delivery import Delivery
@@ -34,6 +35,7 @@ from p2pledger.ledger.market.features.repo.rows import (
 from p2pledger.ledger.rule import (
     BlockContext,
 )
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     RepoKind,
@@ -50,10 +52,12 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     row = require_repo(books, reference)
     calendar = calendar_under(books, row.agreement)
     today = calendar.day_of(place.time_ms)
+    row = _after_outage(place, calendar, row)
     if today < row.due_day or not calendar.is_business_day(today):
         put_repo(books, place, row, calendar.next_settlement_ms(row.due_day, place.time_ms + 1))
         return _COST
-    group = [with_late_days(each, today) for each in caught_up(books, place, [row, *_partner(books, row, today)])]
+    partners = [_after_outage(place, calendar, each) for each in _partner(books, row, today)]
+    group = [with_late_days(each, today) for each in caught_up(books, place, [row, *partners])]
     cost, failure = _COST * len(group), _attempt(books, place, group, today)
     if failure and group[-1].agreement != row.agreement:
         group = group[:1]
@@ -61,6 +65,20 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     if failure:
         _postpone(books, place, calendar, group, failure)
     return cost
+
+
+def _after_outage(place: BlockContext, calendar: CalendarRow, row: RepoRow) -> RepoRow:
+    """The repo without the time that an outage took from a late side: neither its deadline nor its interest ran."""
+    if outage_ms(place, row.next_ms) and row.delay.short == (row.seller,):
+        row = _skipping(row, calendar.day_of(place.time_ms) - calendar.day_of(row.next_ms))
+    return replace(row, delay=row.delay.after_outage(place, row.next_ms))
+
+
+def _skipping(row: RepoRow, days: int) -> RepoRow:
+    """A late repo with its end so many days later, and no interest for them."""
+    if not row.is_running or row.rate_day or days <= 0:
+        return row
+    return replace(row, end_day=row.end_day + days, owed_day=row.owed_day + days)
 
 
 def with_late_days(row: RepoRow, today: int) -> RepoRow:
@@ -91,9 +109,9 @@ def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery) -> l
         after = _renewed(row, day, replace(row, rate=row.next_rate, owed=row.repurchase_price(day)))
     elif row.roll_to:
         after = _renewed(row, row.end_day, replace(row, end_day=max(row.roll_to, row.end_day), owed=row.cash))
-        repaid = row.repurchase_price(today) - row.cash
+        repaid = row.amount_due(place, today) - row.cash
     else:
-        after, repaid = [replace(row, status=RepoStatus.ENDED)], row.repurchase_price(today)
+        after, repaid = [replace(row, status=RepoStatus.ENDED)], row.amount_due(place, today)
     delivery.change(row, *after)
     delivery.transfer(row.money, row.seller, row.buyer, repaid)
     return after
@@ -145,6 +163,15 @@ def _hand_on_partner(books: Books, row: RepoRow) -> None:
 def _postpone(
     books: Books, place: BlockContext, calendar: CalendarRow, group: Sequence[RepoRow], failure: Delay
 ) -> None:
+    if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+        # A seller that becomes the only obstacle owes interest from today, and none for the delay so far.
+        today = calendar.day_of(place.time_ms)
+        group = [
+            _skipping(replace(row, owed_day=min(row.owed_day, row.end_day)), today - row.end_day)
+            if row.is_running and not row.rate_day and failure.short == (row.seller,) != row.delay.short
+            else row
+            for row in group
+        ]
     rows = [replace(row, delay=delayed(books, place, row.agreement, row.delay, failure)) for row in group]
     lapsed = [row.id for row in rows if row.delay.is_overdue and not row.is_running]
     for row in rows:

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.features.contracts.lateness import is_blocked
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.ledger.market.features.repo.cover import Prices, shortfall
 from p2pledger.ledger.market.features.repo.deadlines import delayed, retry_ms
@@ -31,6 +32,8 @@ from p2pledger.ledger.rule import (
     BlockContext,
     Refused,
 )
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["value_agreement"]
@@ -46,6 +49,7 @@ def value_agreement(books: Books, place: BlockContext, reference: bytes) -> int:
         delivery.make(books, place)
         put_agreement(books, replace(row, call=ON_TIME, called=0, untold=""), 0)
         return _COST
+    row = replace(row, call=row.call.after_outage(place, row.next_ms))
     repos, calendar = current_repos(books, place, reference), calendar_under(books, reference)
     today = calendar.day_of(place.time_ms)
     if calendar.is_business_day(today) and (row.called or place.time_ms >= calendar.settlement_ms(today)):
@@ -67,7 +71,8 @@ def _valued(books: Books, place: BlockContext, row: AgreementRow, repos: Sequenc
         return replace(row, untold=refusal.rule)
     if missing <= terms.threshold:
         return covered
-    call = delayed(books, place, terms.id, row.call, Delay(short=(debtor,)))
+    is_excused = place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) and is_blocked(books, terms.money)
+    call = delayed(books, place, terms.id, ON_TIME if is_excused else row.call, Delay(short=(debtor,)))
     if call.is_overdue:
         delivery = Delivery()
         delivery.pledge(terms.money, debtor, terms.id, missing)
@@ -76,4 +81,4 @@ def _valued(books: Books, place: BlockContext, row: AgreementRow, repos: Sequenc
             return covered
         if not failure.short:  # The money is blocked for everybody: the grace period begins again.
             call = delayed(books, place, terms.id, ON_TIME, call)
-    return replace(covered, call=call, called=missing)
+    return replace(covered, call=call, called=min(missing, U64_MAX))

@@ -9,12 +9,15 @@ from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.ledger.market.features.contracts.lateness import outage_ms
+from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import (
     BlockContext,
     Refused,
 )
 from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -81,6 +84,13 @@ class Delay(Formed):
 
     def is_default_of(self, account: bytes) -> bool:
         return self.is_overdue and account in self.short
+
+    def after_outage(self, place: BlockContext, due_ms: int) -> Delay:
+        """Return the delay with an open deadline postponed by the outage, if any, of a task due at ``due_ms``."""
+        lost_ms = outage_ms(place, due_ms)
+        if not lost_ms or not self.deadline_ms or self.is_overdue:
+            return self
+        return replace(self, deadline_ms=max(self.deadline_ms + lost_ms, place.time_ms + RETRY_MS))
 
 
 ON_TIME: Final = Delay()
@@ -170,14 +180,22 @@ class RepoRow(PartRow):
 
     def repurchase_price(self, day: int) -> int:
         """What the seller owes on a day. Interest is simple, stops at the end day, and is rounded half up."""
+        return min(self._exact_price(day), U64_MAX)
+
+    def amount_due(self, place: BlockContext, day: int) -> int:
+        """Return the repurchase price without its limit of 64 bits, from rules version 5 on."""
+        return self._exact_price(day) if place.has(Gate.EXACT_CONTRACT_AMOUNTS) else self.repurchase_price(day)
+
+    def _exact_price(self, day: int) -> int:
         days = max(0, min(day, self.end_day or day) - self.owed_day)
         above, below = self.cash * (self.rate - NO_RATE) * days, BILLION * self.year_days
-        return min(max(0, self.owed + (2 * above + below) // (2 * below)), U64_MAX)
+        return max(0, self.owed + (2 * above + below) // (2 * below))
 
 
 @dataclass(frozen=True, slots=True)
 class DebtRow(PartRow):
-    """Money that one side owes: the income of ``units`` from a corporate ``action``, or what a close-out left.
+    """Money that one side owes: the income of ``units`` from a corporate ``action``, or what a close-out left
+    under rules version 4. Unlike an obligation, it counts in margin, and missing it is a default.
 
     Its identifier begins with 16 bytes of the agreement's. It is gone when it is paid.
     """
@@ -286,4 +304,5 @@ def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int
         books.put(RepoUnder, RepoUnder.key(row.agreement, row.id), RepoUnder() if row.is_open else None)
     if agreement.open_count + opened > MOST_OPEN:
         raise Refused(Reason.BAD_REPO, f"more than {MOST_OPEN} repos would be open under the agreement")
-    put_agreement(books, replace(agreement, open_count=agreement.open_count + opened), place.time_ms)
+    call = agreement.call.after_outage(place, agreement.next_ms)
+    put_agreement(books, replace(agreement, open_count=agreement.open_count + opened, call=call), place.time_ms)

@@ -8,6 +8,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.ledger.market.features.contracts.views import untold_text
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, obligation, obligation_id
 from p2pledger.ledger.market.features.repo.cover import margin_of
 from p2pledger.ledger.market.features.repo.rows import (
     AgreementOf,
@@ -23,7 +24,7 @@ from p2pledger.ledger.market.features.repo.rows import (
 )
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
-from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
@@ -102,6 +103,13 @@ def _agreement_line(read: Reading, row: AgreementRow) -> AgreementLine:
         DebtLine(each.payer, each.money, read.decimals(each.money), each.amount, _debt_text(read, each))
         for each in debts_under(books, terms.id)
     ]
+    for debtor, creditor in ((terms.by, terms.other), (terms.other, terms.by)):
+        if debt := obligation(books, obligation_id(debtor, creditor, terms.money, DebtCause.REPO, terms.id)):
+            owes = f"{read.called(debtor)} owes {read.called(creditor)} {_amount(read, terms.money, debt.amount)}"
+            amount = min(debt.amount, U64_MAX)
+            debts.append(
+                DebtLine(debtor, terms.money, read.decimals(terms.money), amount, f"{owes} after the close-out")
+            )
     return AgreementLine(
         terms.id,
         terms.by,

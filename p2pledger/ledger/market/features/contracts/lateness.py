@@ -1,0 +1,107 @@
+"""Who is at fault for a failed payment, and the deadlines and penalty that follow.
+
+A side is at fault while it lacks the units for a payment that could otherwise be made. Nobody is at fault during an
+outage. An idle network makes no blocks either, so an outage is recognised by a scheduled task that runs late.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.contracts.decimals import ONE
+from p2pledger.contracts.moments import day_of
+from p2pledger.contracts.terms import Terms
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions import holders
+from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.features.contracts.rows import (
+    Clock,
+    ContractRow,
+)
+from p2pledger.ledger.market.features.contracts.terms import (
+    RETRY_MS,
+    end_of,
+)
+from p2pledger.ledger.market.holdings.movement import Movement
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.ledger.tables import AssetFlag
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.reasons import Reason
+
+_SHORT: Final = frozenset({Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS})
+"""What a payer has to answer for."""
+_BLOCKED: Final = int(AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.ORDERED)
+_YEAR_DAYS: Final = 365
+
+
+@dataclass(frozen=True, slots=True)
+class Patience:
+    """The consequences of a late payment on one day."""
+
+    is_grace_over: bool
+    is_over: bool
+    penalty: int
+    """A fraction of the arrears; ``ONE`` is all of it."""
+
+    def with_penalty(self, amount: int) -> int:
+        return amount + amount * self.penalty // ONE
+
+
+def patience_of(terms: Terms, owed_at: int, today: int) -> Patience:
+    grace = end_of(owed_at, terms.gracePeriod)
+    last = end_of(grace, terms.delinquencyPeriod)
+    days_late = max(0, today - day_of(grace))
+    penalty = max(0, terms.delinquencyRate) * days_late // _YEAR_DAYS
+    return Patience(today >= day_of(grace), today >= day_of(last), penalty)
+
+
+def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:
+    """Whether a refusal is the giver's fault. Nobody is to blame for lacking an asset that is blocked for everybody."""
+    return refusal.reason in _SHORT and not require_asset(books, asset).flags & _BLOCKED
+
+
+def is_at_fault(books: Books, place: BlockContext, movement: Movement, refusal: Refused) -> bool:
+    """Return whether the payer's shortage is the only obstacle to a refused movement."""
+    asset, payer, payee = movement.asset, movement.source, movement.target
+    assert payer is not None, "a payment has a payer"
+    assert payee is not None, "a payment has a payee"
+    if not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+        return is_short(books, asset, refusal)
+    try:
+        holders.judge(books, place, asset, holder_of(books, payee), movement.amount, holder_of(books, payer))
+    except Refused:
+        return False
+    return refusal.reason in _SHORT and not is_blocked(books, asset)
+
+
+def is_blocked(books: Books, asset: bytes) -> bool:
+    """Return whether an asset is quarantined, unapproved, inactive or under an order as a whole."""
+    return bool(require_asset(books, asset).flags & (_BLOCKED | AssetFlag.INACTIVE))
+
+
+def outage_ms(place: BlockContext, due_ms: int) -> int:
+    """Return how late a task that was due at ``due_ms`` runs, if that is over an hour; else 0."""
+    late_ms = place.time_ms - due_ms
+    return late_ms if due_ms and late_ms > RETRY_MS and place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) else 0
+
+
+def start_clocks(place: BlockContext, row: ContractRow, due_ms: int) -> ContractRow:
+    """Set both clocks for a new payment. A side that was still late with the previous one starts with that delay."""
+    before = {each.account: each.time_ms for each in row.clocks}
+    clocks = [
+        Clock(side, max(due_ms, before.get(side, 0)), outage_ms(place, due_ms) > 0)
+        for side in (row.terms.by, row.terms.other)
+    ]
+    return replace(row, clocks=tuple(clocks), tried_ms=place.time_ms)
+
+
+def advance_clocks(place: BlockContext, row: ContractRow) -> ContractRow:
+    """Add the time since the last attempt, less any outage, to the clocks that were running."""
+    lost_ms = outage_ms(place, row.next_ms)
+    run_ms = max(0, place.time_ms - row.tried_ms - lost_ms)
+    clocks = [
+        each if each.is_stopped else Clock(each.account, each.time_ms + run_ms, lost_ms > 0) for each in row.clocks
+    ]
+    return replace(row, clocks=tuple(clocks), tried_ms=place.time_ms)

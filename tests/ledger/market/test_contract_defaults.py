@@ -1,0 +1,270 @@
+"""Under contracts, margin and repos only the side at fault pays, and no debt vanishes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from p2pledger.ledger.market.features.contracts.rows import ContractStatus
+from p2pledger.ledger.market.features.obligations.rows import Obligation
+from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.market.contracts import ReleaseCollateral
+from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.money import Quarantine
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.dates import day_text
+from tests.ledger.market import test_margin as margin
+from tests.ledger.market import test_repos as repos
+from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, SHARE, World, account, founded, with_money
+from tests.ledger.market.test_bonds import live, tasks
+from tests.ledger.market.test_contracts import (
+    PEOPLE,
+    agreed,
+    begun,
+    changes,
+    emptied,
+    everything,
+    forward,
+    loan,
+    option,
+    pledge,
+    publish,
+    row_of,
+)
+from tests.ledger.market.test_redemption import called
+from tests.ledger.market.test_servicing import market
+from tests.ledger.market.trading import TODAY, at, calendar
+
+COSTLY = {"gracePeriod": "P0D", "delinquencyPeriod": "P3D", "delinquencyRate": "3.65"}
+"""1 % a day, for three days."""
+NO_COUPON = {"cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None, "dayCountConvention": "A365"}
+
+
+def debts(world: World) -> dict[tuple[str, bytes], int]:
+    names = {account(name): name for name in PEOPLE}
+    return {(names[row.debtor], row.asset): row.amount for _, row in world.books.rows(Obligation)}
+
+
+def short_loan(world: World, **terms: Any) -> bytes:
+    """Bob has borrowed 100.00 without interest, has spent all his money, and must repay tomorrow."""
+    given = loan(maturityDate=day_text(TODAY + 2), nominalInterestRate="0", gracePeriod="P0D", **NO_COUPON) | terms
+    identifier = begun(world, agreed(publishers=("auditor",), age=9, **given))
+    live(world, TODAY + 1)
+    emptied(world, "bob")
+    return identifier
+
+
+def quarantine(world: World, is_on: bool) -> None:
+    world.do(Quarantine(account("pboc"), CASH, is_on, bytes(32)), "pboc")
+
+
+# Debts
+
+
+@pytest.mark.parametrize(
+    ("price", "taken", "left"),
+    [("2", 30, {("bob", CASH): 4_000}), ("7", 15, {}), (None, 30, {("bob", CASH): 10_000})],
+    ids=["too little", "with change", "no price"],
+)
+def test_what_collateral_does_not_cover_stays_owed(price: str | None, taken: int, left: dict[Any, int]) -> None:
+    world = founded()
+    identifier = short_loan(world)
+    pledge(world, identifier, "bob", BOND, 30)
+    if price:
+        publish(world, TODAY, price, name=asset_text(BOND))
+    live(world, TODAY + 2)
+    assert row_of(world, identifier).status is ContractStatus.DEFAULTED
+    assert (world.free("bob", BOND), debts(world)) == (1_000 - taken, left)
+    assert world.free("bob", CASH) == (0 if left else 500)
+
+
+def test_a_lender_who_misses_a_tranche_is_owed_what_it_has_lent() -> None:
+    world = founded()
+    tranche = {
+        "contractType": "LAX",
+        "maturityDate": day_text(TODAY + 50),
+        "nominalInterestRate": "0.365",
+        "arrayCycleAnchorDateOfPrincipalRedemption": [day_text(TODAY + 4)],
+        "arrayNextPrincipalRedemptionPayment": ["70"],
+        "arrayIncreaseDecrease": ["INC"],
+    }
+    identifier = short_loan(world, **tranche)
+    pledge(world, identifier, "bob", BOND, 30)
+    emptied(world, "alice")
+    live(world, TODAY + 4)
+    assert (debts(world), world.free("bob", BOND)) == ({("bob", CASH): 10_030}, 1_000)
+
+
+def test_a_loan_that_was_never_paid_out_leaves_no_debt() -> None:
+    world = founded()
+    identifier = begun(world, agreed(**loan(premiumDiscountAtIED="-5", gracePeriod="P0D")))
+    emptied(world, "alice")
+    live(world, TODAY + 1)
+    assert (row_of(world, identifier).status, debts(world)) == (ContractStatus.DEFAULTED, {})
+
+
+def test_both_principals_of_a_currency_swap_stay_owed_when_it_is_dissolved() -> None:
+    world = founded()
+    world.do(Issue(OTHER_CASH, account("bob"), 4_000), "cmbc")
+    leg = loan(maturityDate=day_text(TODAY + 2), nominalInterestRate="0", gracePeriod=None, **NO_COUPON)
+    leg = {name: value for name, value in leg.items() if value is not None}
+    legs = {"FIL": leg, "SEL": leg | {"currency": asset_text(OTHER_CASH), "notionalPrincipal": "40"}}
+    structure = [{"object": each, "referenceType": "CNT", "referenceRole": role} for role, each in legs.items()]
+    terms = {name: leg[name] for name in ("statusDate", "currency")} | {"gracePeriod": "P0D"}
+    identifier = begun(world, agreed(contractType="SWAPS", contractRole="RFL", contractStructure=structure, **terms))
+    live(world, TODAY + 1)
+    emptied(world, "bob")
+    world.do(Transfer(account("alice"), account("dave"), OTHER_CASH, 4_000), "alice")
+    live(world, TODAY + 2)
+    assert row_of(world, identifier).status is ContractStatus.DISSOLVED
+    assert debts(world) == {("bob", CASH): 10_000, ("alice", OTHER_CASH): 4_000}
+
+
+@pytest.mark.parametrize(("price", "paid"), [("6", 2_050), ("4", 0)])
+def test_a_seller_that_does_not_deliver_pays_the_buyers_loss(price: str, paid: int) -> None:
+    world = founded()
+    begun(world, agreed("bob", "alice", ("auditor",), 9, **forward(gracePeriod="P0D")))
+    world.do(Transfer(account("alice"), account("carol"), BOND, 1_000), "alice")
+    publish(world, TODAY, price, name=asset_text(BOND))
+    live(world)
+    assert (world.free("bob", CASH), debts(world)) == (50_000 + paid, {})
+
+
+def test_a_payment_beyond_64_bits_is_owed_in_full() -> None:
+    world = founded()
+    begun(world, agreed(publishers=("auditor",), **option()))
+    live(world, TODAY + 1)
+    emptied(world, "bob")
+    publish(world, TODAY + 30, str(9 * 10**17 + 50))
+    live(world, TODAY + 30)
+    assert debts(world) == {("bob", CASH): 9 * 10**19}
+
+
+def test_an_unmet_margin_call_leaves_the_uncovered_value_owed() -> None:
+    world, identifier = margin.margined()
+    pledge(world, identifier, "bob", BOND, 10)
+    emptied(world, "bob")
+    margin.publish(world, 1, "75")
+    live(world, TODAY + 3)
+    assert debts(world) == {("bob", CASH): 5_500}
+
+
+def test_collateral_passes_only_to_a_creditor_that_may_hold_it() -> None:
+    world = founded()
+    identifier = short_loan(world)
+    pledge(world, identifier, "bob", BOND, 30)
+    world.do(SetHolderRules(account("csdc"), BOND, ("qualified",)), "csdc")
+    before = everything(world)
+    live(world, TODAY + 2)
+    assert (row_of(world, identifier).status, changes(world, before)) == (ContractStatus.LATE, {})
+    assert "or releases it (DE0005140008@CSDC: ineligible)" in tasks(world, "alice")[0]
+    world.do(ReleaseCollateral(identifier, account("alice"), BOND, 30), "alice")
+    live(world, TODAY + 3)
+    assert (debts(world), changes(world, before)) == ({("bob", CASH): 10_000}, {})
+
+
+# Fault
+
+
+@pytest.mark.parametrize(("first", "then", "delivered"), [(5, 5, 500), (4, 5, 500), (4, 4, 510)])
+def test_a_late_buyer_alone_pays_the_penalty(first: int, then: int, delivered: int) -> None:
+    world = founded(rules_version=first)
+    begun(world, agreed("bob", "alice", **forward(notionalPrincipal="500", notionalPrincipal2="100", **COSTLY)))
+    emptied(world, "bob")
+    live(world, TODAY + 8)
+    world.rules_version = then
+    live(world, TODAY + 9)
+    world.do(Issue(CASH, account("bob"), 20_000), "icbc")
+    live(world)
+    assert (world.free("bob", BOND), world.free("bob", CASH)) == (1_000 + delivered, 20_000 - 10_200)
+
+
+@pytest.mark.parametrize("obstacle", ["quarantine", "outage"])
+def test_a_debtors_clock_stops_while_it_cannot_act(obstacle: str) -> None:
+    world = with_money(founded())
+    identifier = short_loan(world, **COSTLY)
+    live(world, TODAY + 3)
+    if obstacle == "quarantine":
+        quarantine(world, True)
+        live(world, TODAY + 6)
+        quarantine(world, False)
+    else:
+        world.wait_until(at(TODAY + 60))
+    world.do(Transfer(account("dave"), account("bob"), CASH, 20_000), "dave")
+    live(world)
+    assert (row_of(world, identifier).status, world.free("bob", CASH)) == (ContractStatus.ENDED, 20_000 - 10_100)
+
+
+def test_a_payment_that_fell_due_in_an_outage_can_still_be_funded() -> None:
+    world = founded()
+    identifier = short_loan(world)
+    world.do(Transfer(account("dave"), account("bob"), CASH, 10_000), "dave", at_ms=at(TODAY + 9))
+    live(world)
+    assert row_of(world, identifier).status is ContractStatus.ENDED
+
+
+def test_an_outage_postpones_the_default_on_a_margin_call() -> None:
+    world, identifier = margin.margined()
+    emptied(world, "bob")
+    margin.publish(world, 1, "75")
+    live(world, TODAY + 1)
+    world.wait_until(at(TODAY + 5))
+    live(world, TODAY + 6)
+    assert not row_of(world, identifier).ended_ms
+    live(world, TODAY + 7)
+    assert row_of(world, identifier).status is ContractStatus.DEFAULTED
+
+
+@pytest.mark.parametrize("pledged", [0, 15])
+def test_the_seller_of_a_called_bond_delivers_its_proceeds(pledged: int) -> None:
+    world = market()
+    identifier = begun(world, agreed("bob", "alice", **forward(gracePeriod="P0D")))
+    if pledged:
+        pledge(world, identifier, "alice", BOND, pledged)
+    called(world)
+    live(world, TODAY + 3)
+    before = world.free("bob", CASH)
+    live(world, TODAY + 12)
+    assert row_of(world, identifier).status is ContractStatus.ENDED
+    assert (world.free("bob", CASH) - before, world.free("alice", SHARE)) == (20 * 10 - 9_950, 1_000)
+
+
+# Repos
+
+
+def late_seller() -> World:
+    """Alice has failed to repurchase today, a Thursday, and has until tomorrow's cut-off."""
+    world = with_money(market())
+    world.do([calendar(), replace(repos.TERMS, threshold=5_000)], "operator", *repos.BOTH)
+    repos.publish(world, 0, "1")
+    repos.started(world, repos.PLEDGED_REPO, rate=repos.DAILY)
+    repos.spend(world)
+    repos.until(world, 3)
+    return world
+
+
+@pytest.mark.parametrize("obstacle", ["quarantine", "outage"])
+def test_neither_deadline_nor_interest_of_a_late_repo_runs_while_the_seller_cannot_act(obstacle: str) -> None:
+    world = late_seller()
+    if obstacle == "quarantine":
+        quarantine(world, True)
+        repos.until(world, 8, 10)
+        quarantine(world, False)
+        repos.until(world, 8, 14)
+    else:
+        world.wait_until(at(TODAY + 8, 14))
+    world.refuse("bad_repo", repos.CLOSE_OUT, "bob", rule="the other side is not in default")
+    world.do(Transfer(repos.DAVE, repos.ALICE, CASH, 10_000), "dave")
+    repos.until(world, 9)
+    assert (world.free("alice", BOND), world.free("alice", CASH)) == (1_000, 10_000 - 9_027)
+
+
+def test_the_remainder_of_a_repo_close_out_is_an_obligation() -> None:
+    world = late_seller()
+    repos.publish(world, 4, "0.6")
+    repos.until(world, 4, 16)
+    world.do(repos.CLOSE_OUT, "bob")
+    assert debts(world) == {("alice", CASH): 9_036 - 6_000}
+    assert [each.amount for each in repos.agreement(world).debts] == [3_036]
