@@ -1029,4 +1029,16 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("list", 0, 16, False, ("bytes", 32, 32)),
         )),
     ),
+    128: (  # retry_task
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 41, 41),
+        )),
+    ),
+    129: (  # cancel_task
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 41, 41),
+        )),
+    ),
 }

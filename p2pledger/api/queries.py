@@ -19,6 +19,7 @@ from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
 from p2pledger.primitives.responses.evidence import EvidenceList
 from p2pledger.primitives.responses.fails import FailRules, Penalties
+from p2pledger.primitives.responses.faults import ParkedTasks
 from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, Rulebook
 from p2pledger.primitives.responses.history import IndexAnswer
 from p2pledger.primitives.responses.keys import DraftLine, DraftList, Recovery
@@ -437,6 +438,11 @@ class Questions(Connection):
     async def penalties(self, party: Account, *, after: bytes = b"") -> Viewed[Penalties]:
         """The penalties that a party pays or gets, and those on trades that it instructed, a page of up to 1,000."""
         return await self.view(Penalties, "penalties", party, after)
+
+    @checked
+    async def parked_tasks(self, party: Account, *, after: bytes = b"") -> Viewed[ParkedTasks]:
+        """A page of the party's scheduled tasks that are parked after a fault. An operator gets all of them."""
+        return await self.view(ParkedTasks, "parked_tasks", party, after)
 
     @checked
     async def posted_draft(self, draft: Digest) -> Viewed[DraftLine]:

@@ -17,8 +17,10 @@ from typing import Any, ClassVar, Final, Protocol, Self, TypeVar
 
 from p2pledger import core
 from p2pledger.ledger.tables import (
+    KEY_WIDTHS,
     Account,
     Asset,
+    BrokenState,
     EvidenceRow,
     FinalityRow,
     Holding,
@@ -42,6 +44,8 @@ __all__ = ["Books", "Mark", "Readable", "Row", "Written", "is_reported", "read_r
 
 _PAGE: Final = 256
 _FIRST_PAGE: Final = 16
+_MAX_ROW_BYTES: Final = 16 * 2**20
+"""The limit of both cores."""
 
 
 class Readable(Protocol):
@@ -142,7 +146,23 @@ def _row_of(kind: type[RowT], noted: Noted) -> RowT | None:
     """A row as one of this kind: a table may be read by another kind than it was written by."""
     if noted is None or isinstance(noted, kind):
         return noted
-    return kind.decode(_bytes_of(noted))
+    return _decoded(kind, _bytes_of(noted))
+
+
+def _decoded(kind: type[RowT], stored: bytes) -> RowT:
+    try:
+        return _DECODERS.get(kind, kind.decode)(stored)
+    except (AssertionError, LookupError, TypeError, ValueError) as error:
+        if isinstance(error, BrokenState):
+            raise
+        raise BrokenState(f"the state is broken: a row of {kind.table.name} is invalid: {error}") from error
+
+
+def _checked(table: Table, key: bytes) -> bytes:
+    """A wrong key is the fault of a rule. It must not reach a core, whose errors stop the node."""
+    if len(key) != KEY_WIDTHS[table]:
+        raise ValueError(f"a key of {table.name} has {KEY_WIDTHS[table]} bytes, not {len(key)}")
+    return key
 
 
 _NO_HOLDING: Final = Holding()
@@ -166,7 +186,7 @@ class Books:
         if journal is not None and key in journal:
             noted = journal[key]
             return None if noted is None else _bytes_of(noted)
-        return self._state.get(table, key)
+        return self._state.get(table, _checked(table, key))
 
     def write(self, table: Table, key: bytes, row: bytes | None) -> None:
         """Notes a row, or with None its deletion, in the journal."""
@@ -190,8 +210,8 @@ class Books:
             seen = self._seen[kind] = {}
         elif key in seen:
             return seen[key]
-        stored = self._state.get(kind.table, key)
-        row = seen[key] = None if stored is None else _DECODERS.get(kind, kind.decode)(stored)
+        stored = self._state.get(kind.table, _checked(kind.table, key))
+        row = seen[key] = None if stored is None else _decoded(kind, stored)
         return row
 
     def put(self, kind: type[RowT], key: bytes, row: RowT | None) -> None:
@@ -235,8 +255,19 @@ class Books:
         self._journal = mark
         del self.told[mark.told_count :]
 
+    def encode_rows(self) -> None:
+        """Replace the rows in the journal by their bytes. Raises for any row or key that the state would not take."""
+        for table, journal in self._journal.items():
+            for key, row in journal.items():
+                _checked(table, key)
+                if row is not None:
+                    journal[key] = data = _bytes_of(row)
+                    if len(data) > _MAX_ROW_BYTES:
+                        raise ValueError(f"a row of {table.name} has {len(data)} bytes")
+
     def post(self, branch: core.Branch) -> None:
-        """Carries the journal into the state, and tells of dealings that it has. The books are done then."""
+        """Write the journal to the state, all of it or nothing, and report its dealings. The books are done then."""
+        self.encode_rows()
         for table, journal in self._journal.items():
             if table in _DEALINGS:
                 self.told += [Written(table, key) for key in journal]

@@ -46,6 +46,9 @@ class BlockContext:
     time_ms: int
     spec: Chainspec
     rules_version: int = FIRST_RULES
+    is_rerun: bool = False
+    """Whether the transaction has crashed under rules that contain no faults. It then has no result to preserve, so a
+    rule may apply the fix of a later version."""
 
     def has(self, gate: Gate) -> bool:
         """Return whether the block's rules version has this difference."""

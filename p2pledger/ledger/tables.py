@@ -2,7 +2,7 @@
 
 A row is a canonical MessagePack array of its version and its fields. Rows are read from the node's own state only: the
 core wrote them, or a certified root vouches for them. One that cannot be read is therefore no peer's fault but a broken
-state, and an ``assert`` stops the node before it goes on from there.
+state, and ``BrokenState`` stops the node before it goes on from there.
 """
 
 from __future__ import annotations
@@ -57,6 +57,10 @@ __all__ = [
     "replay_key",
     "validators_key",
 ]
+
+
+class BrokenState(AssertionError):
+    """A stored row cannot be decoded. This always stops the node: the two cores may read it differently."""
 
 
 class Table(IntEnum):
@@ -240,8 +244,10 @@ def asset_of(key: bytes) -> bytes:
 def fields_of(row: bytes, what: str, count: int, version: int = 1) -> tuple[Value, ...]:
     """The ``count`` fields of a row behind its version. AssertionError where the state is broken."""
     values = _values_of(row, what)
-    assert len(values) == count + 1, f"the state is broken: a row of {what} has {len(values)} fields"
-    assert values[0] == version, f"the state is broken: a row of {what} has version {values[0]}"
+    if len(values) != count + 1:
+        raise BrokenState(f"the state is broken: a row of {what} has {len(values)} fields")
+    if values[0] != version:
+        raise BrokenState(f"the state is broken: a row of {what} has version {values[0]}")
     return values[1:]
 
 
@@ -249,8 +255,9 @@ def _values_of(row: bytes, what: str) -> tuple[Value, ...]:
     try:
         values = decode_own(row, what=what)
     except PeerFault as fault:
-        raise AssertionError(f"the state is broken: a row of {what} cannot be read") from fault
-    assert type(values) is tuple, f"the state is broken: a row of {what} is no array"
+        raise BrokenState(f"the state is broken: a row of {what} cannot be read") from fault
+    if type(values) is not tuple:
+        raise BrokenState(f"the state is broken: a row of {what} is no array")
     return values
 
 
@@ -279,8 +286,10 @@ class TableRow(Formed):
         def decode(row: bytes) -> Any:
             values = _values_of(row, what)
             count = count_of.get(values[0]) if values else 0
-            assert count is not None, f"the state is broken: a row of {what} has version {values[0]!r}"
-            assert len(values) == count + 1, f"the state is broken: a row of {what} has {len(values)} fields"
+            if count is None:
+                raise BrokenState(f"the state is broken: a row of {what} has version {values[0]!r}")
+            if len(values) != count + 1:
+                raise BrokenState(f"the state is broken: a row of {what} has {len(values)} fields")
             return restore(*values[1:])
 
         if cls.form:

@@ -23,6 +23,9 @@ transaction after transaction, which ``execute_block_in_python`` shows to the te
 By which rules a block is executed its header says (``rules_in_force.py``); by which parameters, the state after its
 parent (``parameters_in_force.py``). What is refused for want of capacity says ``capacity.py``.
 
+From rules version 5 on, an unexpected error in rule 4 or 6 refuses the transaction with ``internal_fault``, unless it
+has to stop the node (``containment.py``).
+
 Nothing here reads a clock: header and chainspec are arguments. A parent version is only read; a failure in the middle
 (there is none that a block could cause, if its engine found the header in order) drops the branch and leaves the parent
 as it was.
@@ -31,7 +34,7 @@ as it was.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import field
+from dataclasses import field, replace
 from types import MappingProxyType
 from typing import Final
 
@@ -40,6 +43,15 @@ from p2pledger.ledger import elections
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.capacity import DueBudget
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.containment import (
+    BULK_OPERATIONS,
+    Fault,
+    contain,
+    has_local_cause,
+    is_compiled,
+    is_rule_fault,
+    require_default_interpreter,
+)
 from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.membership import require_may_sign
@@ -96,6 +108,8 @@ class Outcome:
     dealings: tuple[tuple[int, bytes, bytes], ...] = ()
     """What the core told of instructions and offers (``Branch.dealings_written`` and ``dealings_moved``), each time
     behind the number of transactions before those that it counts."""
+    faults: tuple[Fault, ...] = ()
+    """The faults that were contained, in scheduled tasks and then in transactions. Each is a bug."""
 
     def __len__(self) -> int:
         """The number of transactions."""
@@ -164,6 +178,8 @@ def _execute(
     require_known(header.protocol_version, header.height)
     spec, most_work = spec_in_force(spec, parent, header.protocol_version), capacity_terms(parent).block_work
     place = BlockContext(header.height, header.time_ms, spec, header.protocol_version)
+    if place.has(Gate.FAULTS_ARE_CONTAINED):
+        require_default_interpreter()
     parameters = spec.parameters
     window, least_fee, limit_bytes = parameters.replay_window, parameters.least_fee, parameters.max_transaction_bytes
     with parent.branch() as branch:
@@ -171,6 +187,7 @@ def _execute(
         # What was remembered for heights that have passed can expire only: nobody needs to remember it.
         branch.delete_below(Table.REPLAY, place.height.to_bytes(8, "big"))
         due = run_due(branch, place, in_bulk=in_bulk)
+        faults = _Faults([*due.faults], in_bulk and is_compiled(branch))
         all_codes: list[bytes] = []
         rules: dict[int, str] = {}
         told: dict[int, tuple[object, ...]] = {}
@@ -200,7 +217,7 @@ def _execute(
                     signed = SignedTransaction.decode(
                         columns.transaction(at), limit_bytes=limit_bytes, known_id=known_id
                     )
-                    receipt, books, paid, rule = _execute_one(branch, signed, place, budget)
+                    receipt, books, paid, rule = _execute_one(branch, signed, place, budget, faults)
                     if books is not None:
                         books.post(branch)
                     told[done + at] = () if books is None else tuple(books.told)
@@ -218,9 +235,8 @@ def _execute(
     ids = b"".join([columns.ids for columns in batches])
     joined = b"".join(all_codes)
     named = MappingProxyType(rules) if rules else _NO_RULES
-    return Outcome(
-        version, ids, joined, version.root(), core.receipts_root(ids, joined), named, due, told, tuple(dealings)
-    )
+    roots = version.root(), core.receipts_root(ids, joined)
+    return Outcome(version, ids, joined, *roots, named, due, told, tuple(dealings), tuple(faults.found))
 
 
 def reward_at(height: int, parameters: Parameters) -> int:
@@ -267,18 +283,32 @@ def simulate(
     place = BlockContext(height, time_ms, spec_in_force(spec, version, rules_version), rules_version)
     # Sooner or later a block has some left for it.
     budget = DueBudget(place.spec.parameters.due_per_block) if capacity_terms(version).block_work else None
-    due_ms = next_due_ms(version)
+    due_ms, faults = next_due_ms(version), _Faults([], core_declines=True)  # A forecast cannot fork the chain.
     if due_ms is None or due_ms > time_ms:
-        receipt, _, _, rule = _execute_one(version, signed, place, budget)
+        receipt, _, _, rule = _execute_one(version, signed, place, budget, faults)
     else:
         with version.branch() as branch:
             run_due(branch, place)
-            receipt, _, _, rule = _execute_one(branch, signed, place, budget)
+            receipt, _, _, rule = _execute_one(branch, signed, place, budget, faults)
     return Simulation(receipt, height, time_ms, version.generation, version.root(), rule)
 
 
+@dataclass(frozen=True, slots=True)
+class _Faults:
+    """The contained faults of a block. ``core_declines``: the compiled core has seen each transaction first."""
+
+    found: list[Fault]
+    core_declines: bool
+
+    def contain(self, error: Exception, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
+        """Return the refusal for a fault, or raise the error if it has to stop the node."""
+        is_bulk = all(type(operation) in BULK_OPERATIONS for operation in signed.transaction.operations)
+        self.found.append(contain(error, place, "transaction", signed.id, is_final=self.core_declines or not is_bulk))
+        return Reason.INTERNAL_FAULT, WHOLE_TRANSACTION, ""
+
+
 def _execute_one(
-    state: Readable, signed: SignedTransaction, place: BlockContext, budget: DueBudget | None
+    state: Readable, signed: SignedTransaction, place: BlockContext, budget: DueBudget | None, faults: _Faults
 ) -> tuple[Receipt, Books | None, int, str]:
     """The rules for one transaction: its receipt; books of what it changes, or None where it leaves no trace; its fee;
     and the name of the rule that refuses it, where one is named.
@@ -312,7 +342,10 @@ def _execute_one(
 
     # Rule 4: authority, on the state before the transaction: nothing has been written into these books yet.
     books = Books(state)
-    reason, at, rule = _judge_authority(books, signed)
+    try:
+        reason, at, rule = _judge_authority(books, signed, place)
+    except Exception as error:
+        reason, at, rule = faults.contain(error, signed, place)
     if reason is not Reason.OK:
         return refused(reason, at, rule)
 
@@ -324,7 +357,15 @@ def _execute_one(
     # Rule 6: all or nothing, but for the fee. Whatever comes of it, it is remembered until it expires.
     if fee:
         books.put_native(transaction.fee_payer, money - fee)
-    reason, at, rule = _execute_operations(books, signed, place, budget)
+    budget_left = 0 if budget is None else budget.left
+    try:
+        reason, at, rule = _execute_operations(books, signed, place, budget)
+    except Exception as error:
+        if not place.has(Gate.FAULTS_ARE_CONTAINED) and not place.is_rerun and is_rule_fault(error):
+            if budget is not None:
+                budget.left = budget_left
+            return _execute_one(state, signed, replace(place, is_rerun=True), budget, faults)
+        reason, at, rule = faults.contain(error, signed, place)
     if reason is Reason.BLOCK_FULL:
         return refused(reason, at)
     if reason is not Reason.OK:
@@ -344,12 +385,12 @@ def _is_duty(state: Readable, transaction: Transaction, place: BlockContext) -> 
     return any(account_of_key(seat.key) == transaction.fee_payer for seat in seats)
 
 
-def _judge_authority(books: Books, signed: SignedTransaction) -> tuple[Reason, int, str]:
+def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
     """Whether everybody has signed who must: the fee payer, then for each operation those whom its rule names."""
     try:
         _require_authority(books, signed.transaction.fee_payer, signed.signers)
     except Refused as refusal:
-        return refusal.reason, WHOLE_TRANSACTION, refusal.rule
+        return _refusal_at(WHOLE_TRANSACTION, refusal, place)
     by_draft: tuple[bytes, ...] = ()
     for index, operation in enumerate(signed.transaction.operations):
         try:
@@ -360,7 +401,7 @@ def _judge_authority(books: Books, signed: SignedTransaction) -> tuple[Reason, i
             if type(operation) is ExecuteDraft:
                 by_draft = signed_before(books, signed.transaction.operations, index, operation.draft)
         except Refused as refusal:
-            return refusal.reason, index, refusal.rule
+            return _refusal_at(index, refusal, place)
     return Reason.OK, 0, ""
 
 
@@ -380,5 +421,13 @@ def _execute_operations(
                 taken = budget.take(books, operation, taken)
             RULES[type(operation)].execute(books, operation, place)
         except Refused as refusal:
-            return refusal.reason, index, refusal.rule
+            return _refusal_at(index, refusal, place)
+    books.encode_rows()
     return Reason.OK, 0, ""
+
+
+def _refusal_at(index: int, refusal: Refused, place: BlockContext) -> tuple[Reason, int, str]:
+    """A refusal that masks an error of this machine is no result: other nodes may execute the transaction."""
+    if (refusal.__context__ or refusal.__cause__) and place.has(Gate.FAULTS_ARE_CONTAINED) and has_local_cause(refusal):
+        raise refusal
+    return refusal.reason, index, refusal.rule

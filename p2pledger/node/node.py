@@ -70,6 +70,7 @@ __all__ = ["Node"]
 
 _EXECUTE_US: Final = 8
 """What the execution of a transaction is taken to cost, in microseconds."""
+_MAX_LOGGED_FAULTS: Final = 32
 _FORGET_EVERY: Final = 256
 """Heights between two cleanings of the disk."""
 
@@ -105,6 +106,7 @@ class Node:
         self.has_news = False
         """Something has happened from which more may follow: ``proceed`` is wanted."""
         self.transactions_final = 0
+        self.faults_contained = 0
         self.is_read_only = False
         """It takes nothing from clients and reports nothing, even where the others would take its batches."""
         self.index_port: int | None = None
@@ -498,6 +500,11 @@ class Node:
             for item in outcome.due.dropped:
                 named = (("kind", item.kind.name.lower()), ("reference", item.reference.hex()))
                 self.out.log("error", "due_work_refused", ("height", block.height), *named)
+            for fault in outcome.faults[:_MAX_LOGGED_FAULTS]:
+                where = (("height", block.height), ("in_block", len(outcome.faults)), ("item", fault.item))
+                details = (("reference", fault.reference.hex()), ("traceback", fault.traceback))
+                self.out.log("error", "fault_contained", *where, *details)
+            self.faults_contained += len(outcome.faults)
             self.out.mark(Stage.EXECUTED, block.id, is_block=True)
             self._family.executed(entry)
 

@@ -51,7 +51,7 @@ def decode(data: bytes | memoryview, *, limit_bytes: int, what: str) -> Value:
         value = msgpack.unpackb(data, use_list=False, max_map_len=0, max_ext_len=0)
         _check(value, 0)
         canonical = msgpack.Packer().pack(value) == data
-    except (ValueError, TypeError, msgpack.UnpackException, RecursionError) as error:
+    except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise PeerFault(f"{what} is not canonical MessagePack", why=_reason(error), code="malformed") from None
     if not canonical:
         raise PeerFault(f"{what} is not canonical MessagePack", why="a shorter form exists", code="malformed")
@@ -62,7 +62,7 @@ def decode_own(data: bytes, *, what: str) -> Value:
     """As ``decode``, of bytes that ``encode`` has written: nobody asks again whether they are canonical."""
     try:
         return msgpack.unpackb(data, use_list=False, max_map_len=0, max_ext_len=0)
-    except (ValueError, TypeError, msgpack.UnpackException, RecursionError) as error:
+    except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise PeerFault(f"{what} is not MessagePack", why=_reason(error), code="malformed") from None
 
 

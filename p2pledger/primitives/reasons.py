@@ -162,6 +162,11 @@ class Reason(IntEnum):
     EXPELLED = 247, "The member is expelled: it does not vote, and begins no new business."
     BAD_PARAMETER = 248, "The parameter is unknown or fixed, or its value could halt the chain or lock everybody out."
     BLOCK_FULL = 249, "The block had no work left for the transaction. The same bytes may be handed in again."
+    INTERNAL_FAULT = (
+        250,
+        "A rule failed unexpectedly, and no operation was executed. The nodes have logged it.",
+    )
+    UNKNOWN_TASK = 251, "No such task is parked."
 
     @property
     def is_of_receipts(self) -> bool:
@@ -191,6 +196,7 @@ _OF_TRANSACTIONS: Final = {
     Reason.TOO_FAR_AHEAD: "validity of transactions",
     Reason.DUPLICATE: "replay of transactions",
     Reason.BLOCK_FULL: "capacity of blocks",
+    Reason.INTERNAL_FAULT: "containment of faults",
     Reason.FEE_TOO_LOW: "fees of transactions",
     Reason.CANNOT_PAY_FEE: "fees of transactions",
 }

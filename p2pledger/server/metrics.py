@@ -40,6 +40,8 @@ class Sample:
     header: Header
     logged: Mapping[str, int]
     directory: Path
+    faults_contained: int = 0
+    has_parked_tasks: bool = False
 
 
 def exposition(sample: Sample) -> str:
@@ -73,6 +75,8 @@ def exposition(sample: Sample) -> str:
     add("reorganisations_total", "Changes to another branch.", status.forks)
     add("dropped_batches_total", "Batches dropped because a lane was full.", status.batches_dropped)
     add("dropped_frames_total", "Frames dropped because a queue was full.", stats.dropped_frames)
+    add("faults_contained_total", "Transactions and tasks undone by a fault in a rule.", sample.faults_contained)
+    add("has_parked_tasks", "1 while a scheduled task is parked after a fault.", int(sample.has_parked_tasks))
     add("peer_offences_total", "Messages that no honest node sends.", status.offences)
     add("received_bytes_total", "Bytes received in sessions.", stats.bytes_in)
     add("sent_bytes_total", "Bytes sent in sessions.", stats.bytes_out)

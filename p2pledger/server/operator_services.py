@@ -8,6 +8,7 @@ from typing import Final
 
 import trio
 
+from p2pledger.ledger.market.holdings.due import Parked
 from p2pledger.network.peer import Peer
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.server.config import ServerConfig
@@ -50,8 +51,10 @@ class Attendant:
 
             def sample() -> Sample:
                 peer, monitor, directory = self._peer, self._monitor, self._config.directory
-                header = peer.node.final_block.header
-                return Sample(monitor.health(), peer.status(), server.stats(), header, monitor.logged, directory)
+                node = peer.node
+                header, logged = node.final_block.header, monitor.logged
+                faults = node.faults_contained, bool(node.final_version.scan(Parked.table, Parked.prefix(), limit=1))
+                return Sample(monitor.health(), peer.status(), server.stats(), header, logged, directory, *faults)
 
             await nursery.start(serve_metrics, self._config.metrics, sample)
         if self._exchange.asks:

@@ -7,6 +7,7 @@ from dataclasses import fields
 from pathlib import Path
 
 import p2pledger
+from p2pledger.ledger.containment import BULK_OPERATIONS
 from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
 from p2pledger.ledger.market.features.netting import cycles
@@ -21,21 +22,19 @@ from p2pledger.ledger.market.features.settlement.rows import (
     Processing,
     Settlement,
 )
-from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.holdings.due import DueKind, Parked
 from p2pledger.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import LimitKind
-from p2pledger.primitives.market.instructions import Affirm, Instruct, Origin, Settle
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
-from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.credit import CheckVerdict
-from p2pledger.primitives.schema.forms import growth_of
+from p2pledger.primitives.schema.forms import growth_of, operation_name
 
 HEADER = Path(p2pledger.__file__).parent / "native" / "generated" / "numbers.h"
 _STATUSES = (*Processing, *Matched, *Settlement)  # pending is 0 in the first and in the last
@@ -43,17 +42,7 @@ _STATUSES = (*Processing, *Matched, *Settlement)  # pending is 0 in the first an
 
 def rendered() -> str:
     """The header for the C core."""
-    operations = {
-        "TRANSFER": Transfer,
-        "LOCK": Lock,
-        "RELEASE": Release,
-        "INSTRUCT": Instruct,
-        "AFFIRM": Affirm,
-        "SETTLE": Settle,
-        "PLACE_OFFER": PlaceOffer,
-        "TAKE_OFFER": TakeOffer,
-        "DECLARE_DEFAULT": DeclareDefault,
-    }
+    operations = {operation_name(kind).upper(): kind for kind in (*BULK_OPERATIONS, DeclareDefault)}
     limits = {
         "EXPIRY_BUSINESS_DAYS": EXPIRY_BUSINESS_DAYS,
         "MOST_COUNTERPARTS": MOST_COUNTERPARTS,
@@ -85,6 +74,7 @@ def rendered() -> str:
         ("Verdicts of pre-trade checks", {f"VERDICT_{verdict.name}": int(verdict) for verdict in CheckVerdict}),
         ("Buckets of a holding", {f"BUCKET_{bucket.name}": int(bucket) for bucket in Bucket}),
         ("Kinds of due work", {f"DUE_{kind.name}": int(kind) for kind in DueKind}),
+        ("The kind of the rows of parked tasks", {"PARKED_TASK": Parked.kind}),
         ("Roles of parties", {f"ROLE_{number.name}": int(number) for number in RoleNumber}),
         ("Kinds of assets", {f"KIND_{kind.name}": int(kind) for kind in AssetKind}),
         ("What becomes of an instruction after the cut-off", {f"LATE_{kind.name}": int(kind) for kind in Lateness}),

@@ -1,4 +1,4 @@
-"""p2pledger doctor: check the machine, and the placement of validators in regions."""
+"""p2pledger doctor: check the machine, the rules version, and the placement of validators in regions."""
 
 from __future__ import annotations
 
@@ -25,17 +25,21 @@ def doctor(
     """Check whether this machine is fit to run nodes. Exit code 1 if something would fail.
 
     For a cluster, an institution or a manifest it also warns of each region whose loss would stop the network.
+    For a network on an older rules version it lists the missing corrections, and says how to upgrade.
     """
     import os
 
     from p2pledger.server.config import GENESIS_FILE
     from p2pledger.verification.machine import check_machine
     from p2pledger.verification.region_loss import region_check
+    from p2pledger.verification.rules_advice import rules_check
 
     checks = check_machine((directory or Path()).absolute())
     if directory is None and network is None:
         usual = Path(os.environ.get("P2PLEDGER_DIRECTORY") or DEFAULT_DIRECTORY)
         directory = Path() if Path(GENESIS_FILE).is_file() else usual
+    if rules := rules_check(directory):
+        checks.append(rules)
     if regions := region_check(directory, network):
         checks.append(regions)
     if as_json:

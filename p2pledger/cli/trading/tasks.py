@@ -65,6 +65,8 @@ def tasks(
         say("'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it")
     if any(line.what == "check_recovery" for line in lines):
         say("'p2pledger recovery show ID' shows the new keys or guardians")
+    if any(line.what == "retry_task" for line in lines):
+        say("'p2pledger parked WHO' lists the parked tasks, and 'p2pledger market retry-task' runs one again")
     if any(line.what == "affirm" for line in lines):
         say("'p2pledger instruction show ID' shows the legs and the digest that 'p2pledger market affirm --legs' takes")
     say(f"{counted(len(lines), 'task')} for {who} at height {answer.height}, {time_text(answer.statement.time_ms)}")

@@ -9,7 +9,11 @@ The first task always runs, the last may exceed the budget, and the rest carry o
 handler schedules for a time already reached runs in the same block, if budget remains.
 
 A task has no receipt, so its handler records success or failure in the task's own object and never refuses. A refusal
-is a bug: the task's writes are discarded, the queue continues, and the node logs the fault.
+or another error is a fault (``ledger/containment.py``): the task's writes are discarded, the task is parked, and the
+queue continues. Before rules version 5 a task that refuses is dropped, and other errors stop the node.
+
+The first two steps run together. If they fault, they are repeated one proposal and one record date at a time, so that
+only the faulty one is undone: a proposal fails, and a record date is parked.
 """
 
 from __future__ import annotations
@@ -19,29 +23,36 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.containment import BULK_TASKS, Fault, contain, is_compiled, is_rule_fault
 from p2pledger.ledger.market.catalogue import HANDLERS
-from p2pledger.ledger.market.conditions.corporate_actions import end_record_days
 from p2pledger.ledger.market.feature import Handler
-from p2pledger.ledger.market.features.governance.progress import advance_proposals
-from p2pledger.ledger.market.features.netting.closing import (
-    pay_out_before_record_days,
-)
-from p2pledger.ledger.market.holdings.due import DueItem
+from p2pledger.ledger.market.features.corporate_actions.record_dates import detach_record_dates, end_record_dates
+from p2pledger.ledger.market.features.faults.parties import parties_of
+from p2pledger.ledger.market.features.governance import progress
+from p2pledger.ledger.market.holdings.due import DueItem, Parked, park
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.versions import Gate
 
 __all__ = ["HANDLERS", "NOTHING_DUE", "DueDone", "Handler", "run_due"]
+
+_MAX_FAULTS: Final = 16
+"""So many faulted tasks use up a block's budget. Their real cost is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class DueDone:
-    """What due work cost in a block, and the items whose handlers refused, which never happens."""
+    """The cost of a block's scheduled tasks, and the tasks that failed because of a bug.
+
+    ``dropped`` lists the tasks that refused before rules version 5, and ``faults`` the faults contained since.
+    """
 
     cost: int
     dropped: tuple[DueItem, ...] = ()
     told: tuple[object, ...] = ()
     """What handlers had to say beside the rows that they wrote (``ledger/report.py``)."""
+    faults: tuple[Fault, ...] = ()
 
 
 NOTHING_DUE: Final = DueDone(0)
@@ -49,20 +60,15 @@ NOTHING_DUE: Final = DueDone(0)
 
 def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> DueDone:
     """Does what is due at the block's time. In bulk the core settles what is plain, and the handlers do the rest."""
-    first = Books(branch)
-    advance_proposals(first, place)
-    pay_out_before_record_days(first, place)
-    end_record_days(first, place)
-    first.post(branch)
+    run = _Run(branch, place, in_bulk and is_compiled(branch))
+    run.open_block()
     budget = place.spec.parameters.due_per_block
     spent = 0
-    dropped: list[DueItem] = []
-    told: list[object] = first.told
     while spent < budget:
         if in_bulk:
             cost, settled = branch.settle_due(place.height, place.time_ms, budget - spent, place.rules_version)
             if cost:
-                told.append(MovedInBulk(settled))
+                run.told.append(MovedInBulk(settled))
                 spent += cost
                 continue
         page = branch.scan(Table.DUE, limit=1)
@@ -73,14 +79,78 @@ def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -
         if item.time_ms > place.time_ms:
             break
         branch.delete(Table.DUE, key)
-        books = Books(branch)
+        spent += run.task(item)
+    return DueDone(spent, tuple(run.dropped), tuple(run.told), tuple(run.faults))
+
+
+class _Run:
+    """The steps of one block that Python executes. ``core_declines``: the compiled core has seen each task first."""
+
+    def __init__(self, branch: core.Branch, place: BlockContext, core_declines: bool) -> None:
+        self._branch, self._place, self._core_declines = branch, place, core_declines
+        self.told: list[object] = []
+        self.dropped: list[DueItem] = []
+        self.faults: list[Fault] = []
+
+    def _post(self, books: Books) -> None:
+        books.post(self._branch)
+        self.told += books.told
+
+    def open_block(self) -> None:
+        """Serve the timers of proposals and record dates, which do not wait in the queue."""
+        books = Books(self._branch)
         try:
-            cost = HANDLERS[item.kind](books, place, item.reference)
-        except Refused:
-            cost = 1
-            dropped.append(item)
+            progress.advance_proposals(books, self._place)
+            end_record_dates(books, self._place)
+            self._post(books)
+        except Exception as error:
+            joint = contain(error, self._place, "timers", b"")
         else:
-            books.post(branch)
-            told += books.told
-        spent += max(1, cost)
-    return DueDone(spent, tuple(dropped), tuple(told))
+            return
+        for timer in progress.reached_timers(Books(self._branch), self._place):
+            self._proposal(timer)
+        books = Books(self._branch)
+        progress.request_next_block(books, self._place)
+        record_dates = detach_record_dates(books, self._place)
+        self._post(books)
+        for item in record_dates:
+            self.task(item)
+        self.faults = self.faults or [joint]
+
+    def _proposal(self, timer: bytes) -> None:
+        books = Books(self._branch)
+        try:
+            progress.advance_timer(books, self._place, timer)
+            books.encode_rows()
+        except Exception as error:
+            self.faults.append(contain(error, self._place, "proposal", timer[9:17]))
+            books = Books(self._branch)
+            progress.fail_proposal(books, self._place, timer)
+        self._post(books)
+
+    def task(self, item: DueItem) -> int:
+        """Run a task that has left the queue, and return its cost."""
+        books, place = Books(self._branch), self._place
+        try:
+            cost = max(1, HANDLERS[item.kind](books, place, item.reference))
+            books.encode_rows()
+        except Exception as error:
+            if isinstance(error, Refused) and not place.has(Gate.FAULTS_ARE_CONTAINED):
+                self.dropped.append(item)
+                return 1
+            is_final = self._core_declines or item.kind not in BULK_TASKS
+            self.faults.append(contain(error, place, item.kind.name.lower(), item.reference, is_final=is_final))
+            books, cost = Books(self._branch), -(-place.spec.parameters.due_per_block // _MAX_FAULTS)
+            park(books, item, Parked(place.height, place.time_ms, _parties_or_none(books, item)))
+        self._post(books)
+        return cost
+
+
+def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:
+    """The search may meet the same fault as the task. Operators still see the task then."""
+    try:
+        return parties_of(books, item)
+    except Exception as error:
+        if not is_rule_fault(error):
+            raise
+        return ()

@@ -1,7 +1,8 @@
-"""Access to the catalogue for the two features that act on all others.
+"""Access to the catalogue for the features that act on all others.
 
-A regulatory order reaches any encumbrance, and a draft holds any operation. The catalogue lists both features, so they
-cannot import it. They call these functions, which import it at run time: the market's only upward import.
+A regulatory order reaches any encumbrance, a draft holds any operation, and any task can be parked. The catalogue lists
+these features, so they cannot import it. They call the functions here, which import it at run time: the market's only
+upward import.
 """
 
 from __future__ import annotations
@@ -9,9 +10,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.feature import Encumbrancer
+from p2pledger.ledger.market.feature import Encumbrancer, Feature
 from p2pledger.ledger.market.holdings.buckets import Spot
 from p2pledger.primitives.schema.forms import Operation
+
+
+def all_features() -> tuple[Feature, ...]:
+    """Return the declarations of all features."""
+    from p2pledger.ledger.market.catalogue import FEATURES
+
+    return FEATURES
 
 
 def must_sign(books: Books, operation: Operation) -> Iterator[bytes]:

@@ -1220,6 +1220,20 @@ static const struct field FIELDS_127_0[] = {
 };
 static const struct schema SCHEMAS_127[] = {{FIELDS_127_0, 4, 5, 0}, {NULL, 0, 0, 0}};
 
+/* retry_task */
+static const struct field FIELDS_128_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 41, 41},
+};
+static const struct schema SCHEMAS_128[] = {{FIELDS_128_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
+/* cancel_task */
+static const struct field FIELDS_129_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 41, 41},
+};
+static const struct schema SCHEMAS_129[] = {{FIELDS_129_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
 static const struct schema *const SCHEMAS[] = {
     [1] = SCHEMAS_1,
     [2] = SCHEMAS_2,
@@ -1334,6 +1348,8 @@ static const struct schema *const SCHEMAS[] = {
     [125] = SCHEMAS_125,
     [126] = SCHEMAS_126,
     [127] = SCHEMAS_127,
+    [128] = SCHEMAS_128,
+    [129] = SCHEMAS_129,
 };
 
 #endif

@@ -239,13 +239,22 @@ static void due_key(const struct p2l_instruction *row, uint8_t key[41])
     memcpy(key + 9, row->id, 32);
 }
 
+/* A parked task is left to the rules in Python, which delete its rows. */
+static int is_parked(const struct p2l_state *state, const uint8_t task[41])
+{
+    uint8_t key[81] = {PARKED_TASK};
+    struct p2l_span row;
+    memcpy(key + 1, task, 41);
+    return p2l_state_width(state, SHARED) == sizeof key && p2l_state_get(state, SHARED, key, &row);
+}
+
 int p2l_instruction_due(struct p2l_journal *journal, struct p2l_instruction *row, uint64_t kind, uint64_t time_ms)
 {
     static const uint8_t ROW[2] = {0x91, 1};
     uint8_t key[41];
     if (row->due_kind != 0) {
         due_key(row, key);
-        if (!p2l_journal_delete(journal, DUE, key))
+        if (is_parked(journal->state, key) || !p2l_journal_delete(journal, DUE, key))
             return 0;
     }
     row->due_kind = kind;

@@ -36,6 +36,11 @@ class Gate(Enum):
     SIDES_CANCEL_VENUE_TRADE = 4, "The sides of a venue's failing trade can cancel it without the venue."
     FREE_VALIDATOR_REPORTS = 4, "A validator pays no fee for a lone latency attestation or report of equivocation."
 
+    FAULTS_ARE_CONTAINED = (
+        5,
+        "A fault in a rule undoes one transaction or parks one task, and stops no node.",
+    )
+    EXPIRED_ORDERS_YIELD = 5, "A seizure reaches units to which only an expired order is attached."
     CONTRACTS_KEEP_THEIR_RULES = 5, "A contract or serviced bond records its rules version and keeps that schedule."
     CONTRACT_TERMS_APPLY = 5, "Each term of a new contract is applied, descriptive or refused by name, never ignored."
     CONTRACT_ROLL_DAY = 5, "The schedule of a new contract keeps its day of the month after a shorter month."

@@ -11,6 +11,7 @@ from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
 from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
+from p2pledger.primitives.market.faults import FAULT_OPERATIONS
 from p2pledger.primitives.market.governance import GOVERNANCE_OPERATIONS
 from p2pledger.primitives.market.instructions import INSTRUCTION_OPERATIONS
 from p2pledger.primitives.market.instruments import INSTRUMENT_OPERATIONS
@@ -56,4 +57,6 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *CREDIT_OPERATIONS,
     # Late trades and block trades, from 123.
     *FAIL_OPERATIONS,
+    # Parked tasks, from 128.
+    *FAULT_OPERATIONS,
 )

@@ -134,6 +134,8 @@ class World:
     """whether the books are added up after each block"""
     due_may_refuse: bool = False
     """handlers of due work never refuse, and each block is held against that"""
+    may_fault: bool = False
+    """a contained fault fails the test, unless the test has injected it"""
     rules_version: int = NEWEST_RULES
     witnessed: bool = True
     """whether each block is executed a second time, in Python"""
@@ -179,6 +181,7 @@ class World:
             assert list(movements(result, columns)) == list(movements(witness, columns))
             assert writers(result, columns) == writers(witness, columns)
         assert self.due_may_refuse or not result.due.dropped, result.due.dropped
+        assert self.may_fault or not result.faults, result.faults[0].traceback
         self.version = result.version
         if self.checked:
             assert check_conservation(self.version) == []

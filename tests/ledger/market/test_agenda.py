@@ -148,7 +148,7 @@ def test_what_comes_into_the_queue_while_it_is_done_is_done_too_if_its_time_has_
 def test_a_handler_that_refuses_leaves_no_trace_and_holds_nobody_up(diary: Handlers) -> None:
     keeper = diary(1)
     keeper.fails = {reference(2)}
-    world = founded()
+    world = founded(rules_version=4)
     plan(world, *((START_MS, DueKind.SETTLE, number) for number in (1, 2, 3)))
     world.due_may_refuse = True
     outcome = world.outcome(())

@@ -187,6 +187,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "limits": (ALICE, b""),
         "tasks": (ALICE,),
         "posted_draft": (draft.id,),
+        "parked_tasks": (ALICE, b""),
         "posted_drafts": (ALICE, b""),
         "recovery": (ALICE,),
         "netting": ("NET",),

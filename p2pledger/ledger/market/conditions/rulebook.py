@@ -113,6 +113,7 @@ ARTICLES: Final[tuple[Article, ...]] = (
     Article("owners name guardians, who replace their keys",
             ("set_recovery", "start_recovery", "cancel_recovery"), fixed=True),
     Article("two supervisors order new keys", ("order_recovery",), roles=(Role.REGULATOR,), fixed=True),
+    Article("parties and operators retry or cancel parked tasks", ("retry_task", "cancel_task"), fixed=True),
 )  # fmt: skip
 """All articles. Together they name every operation once."""
 

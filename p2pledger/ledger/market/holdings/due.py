@@ -3,6 +3,9 @@
 A task is a row of DUE: its block time in milliseconds, its kind, and the reference of its object. Tasks run in key
 order: by time, then kind, then reference. The rules that create, change and end objects schedule them, and
 ``market/agenda.py`` runs them.
+
+A task whose handler has faulted is *parked*: it leaves the queue, and waits for a retry. To its feature it is still
+scheduled, only late, so unscheduling it also deletes the parked row. A retry therefore never runs an obsolete task.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from enum import IntEnum, unique
 from typing import ClassVar, Self
 
 from p2pledger.ledger.books import Books, Readable
-from p2pledger.ledger.tables import Table, TableRow
+from p2pledger.ledger.tables import PartRow, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 
@@ -47,6 +50,7 @@ class DueKind(IntEnum):
     DRAFT_EXPIRY = 29
     RECOVERY = 30
     GUARDIANS = 31
+    RECORD_DATE = 32
     COLLECT_DEBTS = 34
     REVIEW_GUARANTEE = 41
 
@@ -56,6 +60,26 @@ class Due(TableRow):
     """DUE: the row says nothing; its key says all."""
 
     table: ClassVar[Table] = Table.DUE
+
+
+@dataclass(frozen=True, slots=True)
+class Parked(PartRow):
+    """A parked task, under its key in DUE: the block in which it faulted, and its parties then."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 0
+
+    height: int
+    time_ms: int
+    parties: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ParkedFor(PartRow):
+    """The index of parked tasks, under a party's account and the task's key in DUE."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,18 +103,39 @@ def due_key(time_ms: int, kind: DueKind, reference: bytes) -> bytes:
 
 def schedule(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> None:
     """Puts an item into the queue. One whose time has passed is done in the next block. Twice is once."""
-    books.put(Due, due_key(time_ms, kind, reference), Due())
+    task = due_key(time_ms, kind, reference)
+    _unpark(books, task)
+    books.put(Due, task, Due())
 
 
 def is_scheduled(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> bool:
-    """Return whether the queue holds this task."""
-    return books.row(Due, due_key(time_ms, kind, reference)) is not None
+    """Return whether this task is queued or parked."""
+    task = due_key(time_ms, kind, reference)
+    return books.row(Due, task) is not None or books.row(Parked, Parked.key(task)) is not None
 
 
 def unschedule(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> None:
-    """Takes an item out of the queue, if it is there."""
-    if is_scheduled(books, time_ms, kind, reference):
-        books.put(Due, due_key(time_ms, kind, reference), None)
+    """Delete a task, if it is queued or parked."""
+    task = due_key(time_ms, kind, reference)
+    if books.row(Due, task) is not None:
+        books.put(Due, task, None)
+    else:
+        _unpark(books, task)
+
+
+def park(books: Books, item: DueItem, row: Parked) -> None:
+    """Park a task that is not in the queue."""
+    task = due_key(item.time_ms, item.kind, item.reference)
+    books.put(Parked, Parked.key(task), row)
+    for party in row.parties:
+        books.put(ParkedFor, ParkedFor.key(party, task), ParkedFor())
+
+
+def _unpark(books: Books, task: bytes) -> None:
+    if (row := books.row(Parked, Parked.key(task))) is not None:
+        books.put(Parked, Parked.key(task), None)
+        for party in row.parties:
+            books.put(ParkedFor, ParkedFor.key(party, task), None)
 
 
 def next_due_ms(state: Readable) -> int | None:

@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books, Readable, Row
 from p2pledger.ledger.market.conditions.parties import accounts_of, holder_of, party_named, party_of
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
@@ -73,9 +73,10 @@ class Reading:
                 yield key, kind.decode(data)
 
     def scheduled(self, *kinds: DueKind) -> list[DueItem]:
-        """Return the scheduled tasks of these kinds, the earliest first. The queue is read once for all callers."""
+        """Return the queued and parked tasks of these kinds, the earliest first. They are read once for all callers."""
         if self._queue is None:
-            self._queue = [key for key, _ in queries.rows(self.version, Table.DUE)]
+            parked = [key[1 : 1 + Table.DUE.key_width] for key, _ in self.books.rows(Parked)]
+            self._queue = sorted([*parked, *(key for key, _ in queries.rows(self.version, Table.DUE))])
         wanted = frozenset(kinds)
         return [DueItem.of(key) for key in self._queue if key[8] in wanted]
 

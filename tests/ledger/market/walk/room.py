@@ -66,6 +66,7 @@ from p2pledger.primitives.market.calendars import (
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
+from p2pledger.primitives.market.faults import FAULT_OPERATIONS, TASK_BYTES
 from p2pledger.primitives.market.governance import GOVERNANCE_OPERATIONS
 from p2pledger.primitives.market.instructions import Leg, Origin
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
@@ -291,6 +292,8 @@ class Room:
             return netting.drawn(self, kind)
         if kind in GOVERNANCE_OPERATIONS:
             return draw_governance(self, kind)
+        if kind in FAULT_OPERATIONS:
+            return [kind(self.person(), bytes(TASK_BYTES))]  # No task is ever parked in a walk.
         if kind in DRAFT_OPERATIONS:
             return draw_draft(self, kind)
         if kind in RECOVERY_OPERATIONS:

@@ -210,6 +210,7 @@ class Stage:
         foretold = self._foretold([signed for signed, _ in transactions], columns, at) if self.checked else []
         outcome = execute_block(self.version, columns, header=at, spec=self.spec)
         assert not outcome.due.dropped, "due work refused"
+        assert not outcome.faults, outcome.faults[0].traceback
         if self.checked:
             plain = [_reference.scan_batch(batch, self.spec.network_id, LIMITS) for batch in batches]
             witness = execute_block(self.reference, plain, header=at, spec=self.spec)

@@ -9,11 +9,13 @@ from dataclasses import dataclass, field
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.market.faults import FAULT_OPERATIONS
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
 
 BEYOND = {
     Reason.RESTRICTED: "no rule refuses so any more: what flags forbid, guards refuse by reasons of their own",
+    Reason.INTERNAL_FAULT: "a fault fails the walk",
     Reason.BLOCK_FULL: "work is not counted on the stages",
 }
 """Reasons of receipts that no walk can meet, and why."""
@@ -46,9 +48,11 @@ class Tally:
 
     def missing(self) -> list[str]:
         """Operations that never succeeded, due work that never came, and reasons that never occurred but could."""
-        names = [operation_name(kind) for kind in OPERATIONS.values()]
+        # Parked tasks and detached record dates exist only after a fault, which fails the walk.
+        names = [operation_name(kind) for kind in OPERATIONS.values() if kind not in FAULT_OPERATIONS]
+        tasks = [kind.name.lower() for kind in DueKind if kind is not DueKind.RECORD_DATE]
         lacking = [f"operation {name}" for name in names if not self.succeeded[name]]
-        lacking += [f"due work {kind.name.lower()}" for kind in DueKind if not self.worked[kind.name.lower()]]
+        lacking += [f"due work {name}" for name in tasks if not self.worked[name]]
         return lacking + [
             f"reason {reason.title}" for reason in RECEIPTS if reason not in BEYOND and not self.refused[reason.title]
         ]

@@ -20,6 +20,7 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.corporate_actions import bonds, reports, servicing, views
 from p2pledger.ledger.market.features.corporate_actions.invariants import check_actions
+from p2pledger.ledger.market.features.corporate_actions.record_dates import end_record_date
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table
@@ -34,6 +35,7 @@ CORPORATE_ACTIONS: Final = Feature(
     rows=(ActionRow, ActionOf, RecordDay, OpenAction, Entitled, ClaimDays, bonds.BondRow),
     rules={**servicing.RULES, **bonds.RULES},
     scheduled_tasks={
+        DueKind.RECORD_DATE: end_record_date,
         DueKind.RECORD_HOLDERS: servicing.record_holders,
         DueKind.PAY_HOLDERS: servicing.pay_holders,
         DueKind.BOND: bonds.service_bond,

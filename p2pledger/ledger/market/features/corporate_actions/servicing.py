@@ -244,6 +244,7 @@ def _require_announced(row: ActionRow) -> None:
 
 def _forget_record_day(books: Books, identifier: bytes, row: ActionRow) -> None:
     books.put(RecordDay, RecordDay.key(row.record_ms.to_bytes(8, "big"), identifier), None)
+    unschedule(books, row.record_ms, DueKind.RECORD_DATE, identifier)
     unschedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
 
 

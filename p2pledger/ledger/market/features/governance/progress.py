@@ -6,6 +6,7 @@ deadline, nor a vote that would shorten that queue. Its scheduled tasks only tri
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from itertools import islice, takewhile
 from typing import Final
 
@@ -48,11 +49,37 @@ def advance_proposals(books: Books, place: BlockContext) -> None:
     """At the start of a block: ends the votes whose deadline has come, and enacts what has waited long enough."""
     if books.is_empty(Table.GOVERNANCE):
         return
+    for timer in reached_timers(books, place):
+        advance_timer(books, place, timer)
+    request_next_block(books, place)
+
+
+def reached_timers(books: Books, place: BlockContext) -> Iterator[bytes]:
+    """Yield the keys of the timers that this block serves."""
     for kind, reached in ((HeightRow, place.height), (TimerRow, place.time_ms)):
-        for key in _reached(books, kind, reached):
-            _advance(books, place, key)
-            # A block with due work is followed by one that certifies its root.
-            schedule(books, place.time_ms, DueKind.PROPOSAL, NOBODY)
+        yield from _reached(books, kind, reached)
+
+
+def advance_timer(books: Books, place: BlockContext, timer: bytes) -> None:
+    """Decide or enact the proposal of one timer."""
+    _advance(books, place, timer)
+    # A block with scheduled tasks is followed by one that certifies its root.
+    schedule(books, place.time_ms, DueKind.PROPOSAL, NOBODY)
+
+
+def fail_proposal(books: Books, place: BlockContext, timer: bytes) -> None:
+    """End the proposal of a timer whose step has faulted. The members can propose it again."""
+    row = books.row(ProposalRow, ProposalRow.key(timer[9:17]))
+    books.write(Table.GOVERNANCE, timer, None)
+    if row is not None:
+        decided = row.line.decided_height or place.height
+        line = replace(row.line, status=ProposalStatus.FAILED, why=Reason.INTERNAL_FAULT.title, decided_height=decided)
+        put_proposal(books, replace(row, line=line))
+    schedule(books, place.time_ms, DueKind.PROPOSAL, NOBODY)
+
+
+def request_next_block(books: Books, place: BlockContext) -> None:
+    """Keep an idle network making blocks while a timer is reached or near."""
     near = place.height + EPOCHS_AHEAD * place.spec.parameters.epoch_blocks
     if _reached(books, HeightRow, min(near, 2**63)) or _reached(books, TimerRow, place.time_ms):
         schedule(books, place.time_ms + 1, DueKind.PROPOSAL, NOBODY)

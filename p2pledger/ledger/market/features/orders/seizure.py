@@ -31,9 +31,11 @@ from p2pledger.ledger.market.conditions.orders import (
     Effect,
     OrderOver,
     OrderRow,
+    OrderStatus,
     accounts_under,
     attached_to,
     change_over,
+    end_order,
     over_key,
     spots_of,
     taking,
@@ -47,6 +49,7 @@ from p2pledger.ledger.market.lookup import encumbrancer_of
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Asset
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.reasons import Reason
@@ -88,13 +91,17 @@ def take_all(books: Books, place: BlockContext, identifier: bytes, order: OrderR
     effects: list[Effect] = []
     waits: dict[tuple[bytes, bytes], list[Attachment]] = {}
     left = order.quantity or EVERYTHING
+    # Without this, more units can be attached than a spot holds, and the negative rest cannot be stored.
+    is_exact = place.has(Gate.EXPIRED_ORDERS_YIELD) or place.is_rerun
     for asset, accounts in list(holdings_in(books, order)):
+        for account in accounts if is_exact else ():
+            _end_expired(books, place, asset, account)
         attached = {account: attached_to(books, asset, account) for account in accounts}
         for bucket in order.buckets:
             for account in accounts:
                 for spot, reserved in spots_of(books, asset, account) if left else ():
                     part = min(left, reserved - attached[account].get(spot, 0))
-                    if spot.bucket is not bucket or not part:
+                    if spot.bucket is not bucket or not part or (part < 0 and is_exact):
                         continue
                     part, prior = _reach(books, place, order, asset, account, spot, part)
                     if prior is not None:
@@ -112,6 +119,14 @@ def take_all(books: Books, place: BlockContext, identifier: bytes, order: OrderR
     elif (order.quantity and left) or not effects:
         raise Refused(Reason.ORDER_SHORT)
     return tuple(effects)
+
+
+def _end_expired(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
+    """End the expired orders that are attached to a holding, whose expiry tasks still wait in the queue."""
+    for key, over in list(books.rows(OrderOver, account + asset)):
+        order = books.row(OrderRow, key[48:]) if over.attached else None
+        if order is not None and not order.stands_at(place.time_ms):
+            end_order(books, place, key[48:], order, OrderStatus.EXPIRED)
 
 
 def _reach(

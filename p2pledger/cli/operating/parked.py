@@ -1,0 +1,60 @@
+"""p2pledger parked: list the scheduled tasks that the ledger has parked after a fault."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+
+if TYPE_CHECKING:
+    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.faults import ParkedTasks
+
+
+@command
+def parked(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List a party's scheduled tasks that are parked after a fault. An operator sees all of them.
+
+    \b
+    Example: p2pledger parked broker-1
+    """
+
+    async def ask(client: Questions, names: Names) -> Viewed[ParkedTasks]:
+        party = account_named_by(names, who)
+        page = await client.parked_tasks(party)
+        found = [*page.statement.lines]
+        while page.statement.next:
+            page = await client.parked_tasks(party, after=page.statement.next)
+            found += page.statement.lines
+        return replace(page, statement=replace(page.statement, lines=tuple(found)))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("parked", answer)
+        return
+    lines = answer.statement.lines
+    if lines:
+        print(
+            listing(
+                lines,
+                ("kind", lambda line: line.kind),
+                ("due", lambda line: time_text(line.due_ms)),
+                (">height", lambda line: str(line.parked_height)),
+                ("parties", lambda line: ", ".join(who_text(names, each) for each in line.parties)),
+                ("task", lambda line: line.task.hex()),
+            )
+        )
+        say("'p2pledger market retry-task --by WHO --task TASK' runs one again; the nodes log 'fault_contained'")
+    say(f"{counted(len(lines), 'parked task')} for {who} at height {answer.height}")

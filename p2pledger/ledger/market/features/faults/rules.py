@@ -1,0 +1,73 @@
+"""The rules that retry and cancel parked tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.conditions.parties import has_role, holder_of
+from p2pledger.ledger.market.features.faults.parties import declared_parties
+from p2pledger.ledger.market.holdings.due import DueItem, Parked, schedule, unschedule
+from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.primitives.market.faults import CancelTask, RetryTask
+from p2pledger.primitives.market.parties import Role
+from p2pledger.primitives.reasons import Reason
+
+
+def _require_parked(books: Books, task: bytes) -> Parked:
+    row = books.row(Parked, Parked.key(task))
+    if row is None:
+        raise Refused(Reason.UNKNOWN_TASK)
+    return row
+
+
+def _require_concerned(books: Books, place: BlockContext, operation: RetryTask | CancelTask) -> None:
+    permissions.require(books, place, operation.by, operation.code)
+    parties = _require_parked(books, operation.task).parties
+    is_party = any(operation.by in (party, holder_of(books, party)) for party in parties)
+    if not is_party and not has_role(books, operation.by, Role.OPERATOR):
+        raise Refused(Reason.NOT_PERMITTED, "neither a party to the task nor an operator")
+
+
+class RetryTaskRule:
+    """Puts a parked task back into the queue, at its original time. If it faults again, it is parked again.
+
+    who may     a party to the task, or an operator
+    signed by   by
+    needs       a parked task
+    changes     the task is no longer parked, and runs in the next block that has budget for it
+    refuses     not_permitted, unknown_task
+    """
+
+    def must_sign(self, books: Books, operation: RetryTask) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: RetryTask, place: BlockContext) -> None:
+        _require_concerned(books, place, operation)
+        item = DueItem.of(operation.task)
+        schedule(books, item.time_ms, item.kind, item.reference)
+
+
+class CancelTaskRule:
+    """Deletes a parked task. Its object stays as it is, with all debts and rights, until an operation ends it.
+
+    who may     a party to the task, or an operator
+    signed by   by, then every account that the task's object concerns
+    needs       a parked task of an object whose parties are all known: an instruction, offer, payment, escrow, or an
+                order against a party or account. Other tasks leave when they are retried or their object ends
+    changes     the task is deleted
+    refuses     (unknown_task), not_permitted
+    """
+
+    def must_sign(self, books: Books, operation: CancelTask) -> Iterator[bytes]:
+        yield operation.by
+        _require_parked(books, operation.task)
+        yield from declared_parties(books, DueItem.of(operation.task).reference)
+
+    def execute(self, books: Books, operation: CancelTask, place: BlockContext) -> None:
+        _require_concerned(books, place, operation)
+        item = DueItem.of(operation.task)
+        if not declared_parties(books, item.reference):
+            raise Refused(Reason.NOT_PERMITTED, "others may depend on the task: retry it, or end its object")
+        unschedule(books, item.time_ms, item.kind, item.reference)

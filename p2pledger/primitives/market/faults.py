@@ -1,0 +1,40 @@
+"""Operations on parked tasks: scheduled tasks that the ledger set aside after a fault in their rule."""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar, Final, TypeAlias
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.schema.field_types import Account
+from p2pledger.primitives.schema.forms import Operation, within
+
+TASK_BYTES: Final = 41
+"""A task is identified by its key in the queue: time, kind and reference."""
+
+_Task: TypeAlias = Annotated[bytes, within(TASK_BYTES, TASK_BYTES)]
+
+
+@dataclass(frozen=True, slots=True)
+class RetryTask(Operation):
+    """Puts a parked task back into the queue."""
+
+    code: ClassVar[int] = 128
+    rules_version: ClassVar[int] = 5
+    by: Account
+    task: _Task
+    """As `p2pledger parked` lists it."""
+
+
+@dataclass(frozen=True, slots=True)
+class CancelTask(Operation):
+    """Deletes a parked task, with the signatures of all its parties."""
+
+    code: ClassVar[int] = 129
+    rules_version: ClassVar[int] = 5
+    by: Account
+    task: _Task
+    """As `p2pledger parked` lists it."""
+
+
+FAULT_OPERATIONS: Final = (RetryTask, CancelTask)
+"""Codes 128 and 129."""
