@@ -1041,4 +1041,28 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 41, 41),
         )),
     ),
+    132: (  # pay_obligation
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    133: (  # set_off_obligations
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
+    134: (  # write_off_obligation
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes or nothing", 32),
+        )),
+    ),
 }

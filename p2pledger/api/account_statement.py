@@ -30,6 +30,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.history import Moment
+from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.responses.views import EncumbrancerNames, PositionLine
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.typed_times import read_day
@@ -129,10 +130,20 @@ class Line:
 
 
 class AccountStatement:
-    """``spans``: between which blocks it is, mostly one for all registers. ``account_statement`` opens it."""
+    """``spans``: between which blocks it is, mostly one for all registers. ``account_statement`` opens it.
 
-    def __init__(self, file: sqlite3.Connection, spans: Sequence[Span], balances: Sequence[Balance]) -> None:
-        self.spans, self.balances = tuple(spans), tuple(balances)
+    ``obligations``: the debts of and to the accounts that were open at the close. A reader that may see only the
+    holdings of one asset gets none.
+    """
+
+    def __init__(
+        self,
+        file: sqlite3.Connection,
+        spans: Sequence[Span],
+        balances: Sequence[Balance],
+        obligations: Sequence[ObligationLine] = (),
+    ) -> None:
+        self.spans, self.balances, self.obligations = tuple(spans), tuple(balances), tuple(obligations)
         self._file = file
 
     @property
@@ -195,7 +206,7 @@ async def account_statement(
         for place in sorted({*before, *moved, *after}):
             nothing = Decimal(0).scaleb(-decimals[asset_id(place[1])])
             balances.append(Balance(*place, *(each.get(place, nothing) for each in (before, moved, after))))
-        yield AccountStatement(file, spans, balances)
+        yield AccountStatement(file, spans, balances, await _owed(client, accounts, asset, closings))
 
 
 def _day(text: str) -> int:
@@ -324,3 +335,28 @@ async def _held(
                     amount = Decimal(part.amount).scaleb(-line.decimals)
                     held[line.account, asset_text(line.asset), part.bucket] += amount
     return held
+
+
+async def _owed(
+    client: Client, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[int, Sequence[bytes]]]
+) -> list[ObligationLine]:
+    """Return the obligations of these accounts that were open at the close of each asset's register."""
+    found: dict[bytes, ObligationLine] = {}
+    for height, registers in ends:
+        async with earlier(client, height) as past:
+            answered: set[bytes] = set()
+            for account in accounts:
+                after = b""
+                while after or account not in answered:
+                    try:
+                        page = (await past.obligations(account, after=after)).statement
+                    except RequestFailed as refusal:
+                        if refusal.code == "unknown_view":  # Nodes of earlier releases know no obligations.
+                            return []
+                        if refusal.code not in ("unknown_account", "not_entitled"):
+                            raise
+                        break
+                    answered.update((account, *page.accounts))
+                    found |= {line.obligation: line for line in page.lines if line.asset[12:] in registers}
+                    after = page.next
+    return [line for line in found.values() if asset in ("", asset_text(line.asset))]

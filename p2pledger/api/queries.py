@@ -24,6 +24,7 @@ from p2pledger.primitives.responses.governance import Proposals, ProposalStateme
 from p2pledger.primitives.responses.history import IndexAnswer
 from p2pledger.primitives.responses.keys import DraftLine, DraftList, Recovery
 from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, Losses, NettingMarket
+from p2pledger.primitives.responses.obligations import Obligations
 from p2pledger.primitives.responses.queries import (
     AssetsAnswer,
     BatchAnswer,
@@ -443,6 +444,11 @@ class Questions(Connection):
     async def parked_tasks(self, party: Account, *, after: bytes = b"") -> Viewed[ParkedTasks]:
         """A page of the party's scheduled tasks that are parked after a fault. An operator gets all of them."""
         return await self.view(ParkedTasks, "parked_tasks", party, after)
+
+    @checked
+    async def obligations(self, party: Account, *, after: bytes = b"") -> Viewed[Obligations]:
+        """The open debts of a party, then the debts to it, in pages of up to 1,000."""
+        return await self.view(Obligations, "obligations", party, after)
 
     @checked
     async def posted_draft(self, draft: Digest) -> Viewed[DraftLine]:

@@ -42,6 +42,7 @@ _COMMANDS: Final = {
         _Entry("instruction", "trading.instructions:instruction_app"),
         _Entry("tasks", "trading.tasks:tasks", "Show what waits for a party, and until when."),
         _Entry("parked", "operating.parked:parked", "List scheduled tasks that are parked after a fault."),
+        _Entry("obligations", "trading.obligations:obligations", "List the open debts of a party, and to it."),
         _Entry("penalties", "trading.penalties:app"),
         _Entry("netting", "trading.netting:app"),
         _Entry("market", "trading.market:app"),

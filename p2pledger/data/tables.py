@@ -20,6 +20,7 @@ from p2pledger.data.source import Owners, Source, pages
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.orders import OrderRow
+from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, participants_of
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.queries import rows
@@ -28,7 +29,7 @@ from p2pledger.network.contents import concerns, named_together
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransaction
 from p2pledger.primitives.chain.votes import VoteKind
-from p2pledger.primitives.codec import decode_own
+from p2pledger.primitives.codec import U64_MAX, decode_own
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import suggestion
@@ -329,6 +330,26 @@ def _orders(source: Source) -> Iterator[Row]:
         )  # fmt: skip
 
 
+def _obligations(source: Source) -> Iterator[Row]:
+    height = source.selection.last
+    shown = (
+        (key, row)
+        for key, row in source.books.rows(Obligation)
+        if source.selects(height, (row.asset,), (row.debtor, row.creditor))
+        and (source.scope is None or source.scope.may_read_any((row.debtor, row.creditor)))
+    )
+    for page in pages(shown):
+        owners = Owners(source, (side for _, row in page for side in (row.debtor, row.creditor)))
+        for key, row in page:
+            asset, decimals = source.asset(row.asset)
+            amount = decimal_text(row.amount, decimals)
+            yield (
+                height, key[1:33].hex(), row.debtor.hex(), owners.name(row.debtor, height), row.creditor.hex(),
+                owners.name(row.creditor, height), asset, amount if row.amount <= U64_MAX else None, amount,
+                row.cause.name.lower(), row.reference.hex(), row.since_ms,
+            )  # fmt: skip
+
+
 _HOLDING: Final = "asset account party free encumbered total"
 _INSTRUCTION: Final = """
     instruction_id reference account party counterparty_account counterparty origin processing matching settlement
@@ -388,6 +409,14 @@ _ALL: Final = (
         "an order of authority; the account is under it",
         "order_id power order_status authority approver account party asset entered_time ended_time",
         _orders,
+        is_history=False,
+    ),
+    DataTable(
+        "obligations",
+        "an open debt",
+        """obligation_id debtor_account debtor creditor_account creditor asset amount amount_text debt_cause cause_id
+        entered_time""",
+        _obligations,
         is_history=False,
     ),
 )

@@ -72,6 +72,11 @@ def encode_own(value: Value) -> bytes:
     return packed
 
 
+def big_bytes(number: int) -> bytes:
+    """Return a natural number of any size in big-endian bytes, for sums that a 64-bit integer may not hold."""
+    return number.to_bytes((number.bit_length() + 7) // 8, "big")
+
+
 def _skip(data: bytes | memoryview) -> None:
     """Walk to the end of a value without making anything; an error of msgpack's where it has no end.
 

@@ -167,6 +167,8 @@ class Reason(IntEnum):
         "A rule failed unexpectedly, and no operation was executed. The nodes have logged it.",
     )
     UNKNOWN_TASK = 251, "No such task is parked."
+    UNKNOWN_OBLIGATION = 255, "The account has no such open obligation."
+    BAD_OBLIGATION = 256, "The payment, set-off or write-off does not fit the obligation."
 
     @property
     def is_of_receipts(self) -> bool:

@@ -22,8 +22,9 @@ __all__ = ["RESOURCES"]
 
 @dataclass(frozen=True, slots=True)
 class Rung:
-    """One day. What is overdue counts today. ``unmatched`` is the net of trades that are not matched yet, and no part
-    of ``balance``. ``sources``: instruction, netting, repo, contract, income or penalty."""
+    """One day. What is overdue counts today. ``unmatched`` is the net of trades that are not matched yet and of
+    obligations owed to the party, and no part of ``balance``. ``sources``: instruction, netting, repo, contract,
+    income, penalty or obligation."""
 
     day: int
     incoming: int
@@ -52,8 +53,8 @@ class Ladders:
 
 
 def ladder(look: Look, who: Account, days: Annotated[int, within(1, 36_500)] = 90) -> Ladders:
-    """The cash ladder of a party for so many days: from its open instructions, netted cash, repos, contracts, income
-    and unpaid penalties."""
+    """The cash ladder of a party for so many days: from its open instructions, netted cash, repos, contracts, income,
+    unpaid penalties and obligations."""
     accounts = set(look.read.accounts_for("the cash ladder of", who))
     calendar = calendar_of(look.read.version)
     flows: list[CashFlow] = []

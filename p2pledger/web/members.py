@@ -6,11 +6,12 @@ from typing import Annotated, Final
 
 from p2pledger.api.events import Changed, Event, Moved, events_of, position_of
 from p2pledger.ledger.market.conditions.parties import party_of
-from p2pledger.ledger.tables import Party
+from p2pledger.ledger.tables import PART_KEY_WIDTH, Party
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.history import Position
+from p2pledger.primitives.responses.obligations import Obligations
 from p2pledger.primitives.responses.views import (
     Income,
     OrderRecords,
@@ -18,6 +19,7 @@ from p2pledger.primitives.responses.views import (
     Tasks,
 )
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
+from p2pledger.primitives.schema.fields import Blob
 from p2pledger.primitives.schema.forms import OPTIONAL, within
 from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Limit, Resource, read
@@ -86,6 +88,14 @@ def income(look: Look, who: Account) -> Income:
     return found
 
 
+def obligations(
+    look: Look, who: Account, after: Annotated[bytes, Blob("after", 0, PART_KEY_WIDTH)] = b""
+) -> Obligations:
+    """The open debts of a party, then the debts to it."""
+    found: Obligations = look.view("obligations", who, after)
+    return found
+
+
 def events(
     look: Look, who: Account, asset: MaybeAsset = b"", after: Annotated[str, within(0, 64)] = "", limit: Limit = 100
 ) -> Happenings:
@@ -135,6 +145,7 @@ RESOURCES: Final[tuple[Resource, ...]] = (
     read("/parties/{who}/positions", positions, _TAG),
     read("/parties/{who}/tasks", tasks, _TAG),
     read("/parties/{who}/income", income, _TAG),
+    read("/parties/{who}/obligations", obligations, _TAG),
     read("/parties/{who}/events", events, _TAG),
     read("/orders", orders, _TAG),
 )

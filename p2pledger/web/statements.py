@@ -10,6 +10,7 @@ import trio
 
 from p2pledger.api.account_statement import Balance, Line, account_statement
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.schema.field_types import Account, AssetName
 from p2pledger.primitives.schema.forms import OPTIONAL, within
 from p2pledger.web.read_context import ANSWER_S, Look, TooLong
@@ -23,11 +24,13 @@ MOST_LINES: Final = 10_000
 
 @dataclass(frozen=True, slots=True)
 class StatementAnswer:
-    """``adds_up``: the lines lead from each opening balance to its closing balance."""
+    """``adds_up``: the lines lead from each opening balance to its closing balance. ``obligations``: the debts that
+    were open at the close."""
 
     adds_up: bool
     balances: tuple[Balance, ...]
     lines: tuple[Line, ...]
+    obligations: tuple[ObligationLine, ...] = ()
 
 
 async def statement(
@@ -50,8 +53,8 @@ async def statement(
         making = account_statement(client, who, first, last, asset=asset_text(asset) if asset else "")
         async with errand.desk.long_work, making as made:
             lines = tuple(islice(made.lines(), MOST_LINES + 1))
-            if len(lines) <= MOST_LINES:
-                return StatementAnswer(not made.faults, made.balances, lines)
+            if len(lines) + len(made.obligations) <= MOST_LINES:
+                return StatementAnswer(not made.faults, made.balances, lines, made.obligations)
     hint = "Ask for fewer days or one asset. p2pledger statement writes one of any length"
     raise TooLong(f"the statement has more than {MOST_LINES:,} lines, or takes too long", hint=hint)
 

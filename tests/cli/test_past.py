@@ -26,6 +26,7 @@ ASKED = {
     "look-through": ("broker-1", BOND, "--as", "CSDC"),
     "actions": (BOND,),
     "income": ("broker-1",),
+    "obligations": ("broker-1",),
     "tasks": ("broker-2",),
     "breaks": (),
     "fork evidence": (),

@@ -72,7 +72,7 @@ def test_in_a_closed_network_each_reads_what_concerns_him(cluster: Cluster, web:
     one, other, bank = (bearer(web, keypair(cluster, name), name) for name in ("broker-1", "broker-2", "ICBC"))
     done = cluster.ledger("broker-1").transfer("broker-1", "broker-3", CNY, 5).check()
     web.reach(done.height)
-    for resource in ("positions", "tasks", "events", "contracts", "income", "ladder"):
+    for resource in ("positions", "tasks", "events", "contracts", "income", "ladder", "obligations"):
         path = f"parties/broker-1/{resource}"
         assert web.get(path, **one)["at"]
         for stranger in ({}, other):

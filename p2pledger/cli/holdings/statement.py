@@ -16,6 +16,7 @@ from p2pledger.cli.output import command, say, table
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.report_options import CsvOption, one_format, print_csv
 from p2pledger.cli.shared.views import LookOption, WhoArgument, time_text
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
@@ -115,6 +116,19 @@ def _print(found: AccountStatement, called: dict[bytes, str]) -> None:
             place, moved = next(lines, (None, iter(())))
         _print_page([*rows, *_ends("closing", ((each.bucket, each.closing) for each in balances))])
         print()
+    if found.obligations:
+        print("open obligations at the close")
+        debts = [
+            (
+                time_text(each.since_ms).removesuffix(" UTC"),
+                *(visible(called.get(side, side.hex()[:16])) for side in (each.debtor, each.creditor)),
+                each.cause.replace("_", " "),
+                f"{Decimal(each.amount):,f}",
+                asset_text(each.asset),
+            )
+            for each in found.obligations
+        ]
+        print(table(("since", "debtor", "creditor", "cause", "amount", "asset"), debts, right=("amount",)), end="\n\n")
 
 
 def _print_page(rows: Sequence[Sequence[str]]) -> None:
@@ -181,7 +195,8 @@ def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:
     sys.stdout.write(json.dumps(head, ensure_ascii=False)[:-1])
     balances = (plain(each, name=called.get(each.account, "")) for each in found.balances)
     movements = (plain(line, time=time_text(line.time_ms)) for line in found.lines())
-    for name, items in (("balances", balances), ("movements", movements)):
+    debts = (plain(each, asset=asset_text(each.asset), since=time_text(each.since_ms)) for each in found.obligations)
+    for name, items in (("balances", balances), ("movements", movements), ("obligations", debts)):
         sys.stdout.write(f', "{name}": [')
         for number, item in enumerate(items):
             sys.stdout.write(f"{', ' if number else ''}{item}")

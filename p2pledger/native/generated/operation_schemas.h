@@ -1234,6 +1234,33 @@ static const struct field FIELDS_129_0[] = {
 };
 static const struct schema SCHEMAS_129[] = {{FIELDS_129_0, 5, 2, 0}, {NULL, 0, 0, 0}};
 
+/* pay_obligation */
+static const struct field FIELDS_132_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_132[] = {{FIELDS_132_0, 5, 4, 0}, {NULL, 0, 0, 0}};
+
+/* set_off_obligations */
+static const struct field FIELDS_133_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_133[] = {{FIELDS_133_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+
+/* write_off_obligation */
+static const struct field FIELDS_134_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_134[] = {{FIELDS_134_0, 5, 5, 0}, {NULL, 0, 0, 0}};
+
 static const struct schema *const SCHEMAS[] = {
     [1] = SCHEMAS_1,
     [2] = SCHEMAS_2,
@@ -1350,6 +1377,9 @@ static const struct schema *const SCHEMAS[] = {
     [127] = SCHEMAS_127,
     [128] = SCHEMAS_128,
     [129] = SCHEMAS_129,
+    [132] = SCHEMAS_132,
+    [133] = SCHEMAS_133,
+    [134] = SCHEMAS_134,
 };
 
 #endif

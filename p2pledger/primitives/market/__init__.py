@@ -18,6 +18,7 @@ from p2pledger.primitives.market.instruments import INSTRUMENT_OPERATIONS
 from p2pledger.primitives.market.links import LINK_OPERATIONS
 from p2pledger.primitives.market.money import MONEY_OPERATIONS
 from p2pledger.primitives.market.netting import NETTING_OPERATIONS
+from p2pledger.primitives.market.obligations import OBLIGATION_OPERATIONS
 from p2pledger.primitives.market.offers import OFFER_OPERATIONS
 from p2pledger.primitives.market.orders import ORDER_OPERATIONS
 from p2pledger.primitives.market.parties import PARTY_OPERATIONS
@@ -59,4 +60,6 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *FAIL_OPERATIONS,
     # Parked tasks, from 128.
     *FAULT_OPERATIONS,
+    # Obligations, from 132.
+    *OBLIGATION_OPERATIONS,
 )

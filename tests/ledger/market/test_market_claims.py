@@ -1,4 +1,7 @@
-"""Market claims: the income of units that were in the wrong hands when the record day ended passes on by itself."""
+"""Market claims: the income of units that were in the wrong hands when the record day ended passes on by itself.
+
+The tests that name rules version 4 pin its limits. ``test_unpaid_income.py`` has the results of later versions.
+"""
 
 from __future__ import annotations
 
@@ -122,7 +125,7 @@ def test_the_ex_day_decides_about_a_dividend(
 
 def test_who_has_spent_it_has_a_task_and_passes_it_on_when_he_has_it_again() -> None:
     """Alice gives away all of her money between the payment and the settlement."""
-    world = market()
+    world = market(rules_version=4)
     fund(world, announced(world))
     sold(world, "alice", "dave", 100, price=1)
     run_to(world, at(TODAY + 1))
@@ -146,7 +149,7 @@ def test_who_has_spent_it_has_a_task_and_passes_it_on_when_he_has_it_again() -> 
 
 def test_nobody_is_debited_for_income_that_he_did_not_get() -> None:
     """Carol sells what she does not have yet: alice's bonds, which come late as well."""
-    world = market()
+    world = market(rules_version=4)
     fund(world, announced(world))
     short = sold(world, "carol", "dave", 100)
     run_to(world, at(TODAY + 1))
@@ -175,7 +178,7 @@ def test_income_passes_through_the_hands_of_a_chain_of_late_trades() -> None:
 
 
 def test_an_order_of_authority_comes_before_a_claim() -> None:
-    world = market()
+    world = market(rules_version=4)
     fund(world, announced(world))
     sold(world, "alice", "carol", 100, price=1)
     before = money_of(world)
@@ -187,7 +190,7 @@ def test_an_order_of_authority_comes_before_a_claim() -> None:
 
 
 def test_what_an_omnibus_account_has_allocated_to_a_customer_stays_his() -> None:
-    world = market()
+    world = market(rules_version=4)
     pool = world.open("alice", "pool")
     entry = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
     world.do(entry, "broker", "pool", "csdc")
@@ -210,7 +213,7 @@ def test_what_an_omnibus_account_has_allocated_to_a_customer_stays_his() -> None
 
 def test_claims_and_holders_are_forgotten_after_twenty_business_days() -> None:
     """A claim that could not be passed on until then is left to its sides, as a trade that does not settle."""
-    world = market()
+    world = market(rules_version=4)
     action = announced(world)
     fund(world, action)
     sold(world, "alice", "dave", 100, price=1)
@@ -248,7 +251,7 @@ def test_an_action_that_is_withdrawn_owes_nobody_anything() -> None:
 
 def test_rounding_never_asks_for_more_than_was_got() -> None:
     """Half a unit of money for each bond, rounded up: alice gets 1 for 2 bonds, which she owes two buyers."""
-    world = market()
+    world = market(rules_version=4)
     world.do(Transfer(account("alice"), account("bob"), BOND, 998), "alice")
     fund(world, announced(world, per=2, amount=1, rounding=Rounding.HALF_UP))
     for buyer in ("carol", "dave"):

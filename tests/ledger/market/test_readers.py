@@ -195,6 +195,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "cycle_legs": ("NET", 0, 0, b""),
         "losses": ("NET", ALICE),
         "penalties": (ALICE, b""),
+        "obligations": (ALICE, b""),
         "income": (ALICE,),
         "repos": (ALICE, b""),
         "repo": (repo.id,),

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
@@ -155,6 +156,17 @@ def test_a_buyer_who_has_sold_the_bonds_pays_their_income_but_not_before_a_late_
     fund(world, action)
     until(world, 2, 15)
     assert gains(world, before) == {"alice": 15_000, "bob": -1_500, "dave": 16_500}
+
+
+def test_a_buyer_passes_on_only_the_part_that_the_issuer_paid_and_its_claim_for_the_rest(world: World) -> None:
+    started(world, end_day=TODAY + 60)
+    world.do(Transfer(account("issuer"), account("icbc"), CASH, world.free("issuer", CASH) - 10_000), "issuer")
+    announced(world)
+    before = money_of(world)
+    for day in (2, 32, 33):
+        until(world, day)
+    assert gains(world, before) == {"alice": 5_000, "bob": 5_000}
+    assert [row.amount for _, row in world.books.rows(Obligation)] == [10_000, 10_000]
 
 
 def test_the_record_day_decides_whatever_happens_to_repos_after_it(world: World) -> None:

@@ -456,6 +456,7 @@ def test_holders_and_issuer_see_what_is_due_and_what_happens_next() -> None:
     run_to(world, at(TODAY + 1))
     world.do(Transfer(alice, account("bob"), BOND, 1_000), "alice")
     missing = "issuer has to pay in 300.00 CNY@ICBC more; then all holders are paid at once"
+    missing += "; otherwise pro rata from 2026-04-02T00:00:00Z on"
     [line] = told(world, Income, "income", alice).lines
     assert (line.units, line.amount, line.is_fixed, line.next) == (1_000, 15_000, True, missing)
     [row] = told(world, Actions, "actions", BOND).lines

@@ -17,7 +17,8 @@ Income that belongs to the other side of a trade gives rise to a *market claim*
     a dividend     at any time                        the trade was made before the ex-date
 
 An asset with an open corporate action has the flag CLAIMS, and a row gives the dates of unaffected trades. The core
-settles these trades and leaves the others to the Python rules.
+settles these trades and leaves the others to the Python rules. A trade can settle at any later time, so from rules
+version 5 an action that has paid income leaves the flag and its dates in place when it closes.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import NOBODY, AssetFlag, Holding, PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -109,6 +111,18 @@ class ActionRow(PartRow):
     """The account up to which all holders are paid. In an omnibus account both marks go on with the customer."""
     is_drawn: Annotated[bool, since(4)] = False
     """Whether the ledger takes what is missing from the issuer's free money."""
+    total: Annotated[bytes, since(5)] = b""
+    """The sum of all entitlements (big-endian) if the action pays pro rata; otherwise empty."""
+    served: Annotated[bytes, since(5)] = b""
+    """The sum of the entitlements that have been paid pro rata so far (big-endian)."""
+
+    @property
+    def total_due(self) -> int:
+        return int.from_bytes(self.total, "big")
+
+    def unpaid_part(self, income: int) -> int:
+        """Return the part of an income that the issuer did not pay when the action was paid."""
+        return income - income * self.paid_in // self.total_due if self.total else 0
 
     def is_recorded_by(self, time_ms: int) -> bool:
         """Whether its record day had ended at this time."""
@@ -138,8 +152,8 @@ class RecordDay(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OpenAction(PartRow):
-    """Under an asset and a corporate action, until that is withdrawn, or was paid so long ago that it brings no market
-    claims any more: its key says all. An asset has few."""
+    """Under an asset and a corporate action, until that is withdrawn, or 20 business days after it was
+    paid: its key says all. An asset has few."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 4
@@ -179,6 +193,38 @@ class ClaimDays(PartRow):
     made_from: int = U64_MAX
 
 
+@dataclass(frozen=True, slots=True)
+class PastAction(PartRow):
+    """Index of closed actions that paid income, under the asset, the record date (4 bytes) and the action."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 16
+
+
+@dataclass(frozen=True, slots=True)
+class PastDays(PartRow):
+    """Under an asset: the part of its ``ClaimDays`` that stems from closed actions."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 17
+
+    due_before: int = 0
+    made_before: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Resumed(PartRow):
+    """A single row: the search for underfunded actions of earlier rules versions has begun, and read up to ``after``.
+
+    Those actions have no scheduled task that would end their grace period.
+    """
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 18
+
+    after: bytes = b""
+
+
 def actions_of(books: Books, asset: bytes) -> list[bytes]:
     """The identifiers of all corporate actions that an asset ever had."""
     return [key[17:49] for key, _ in books.rows(ActionOf, ActionOf.prefix(asset))]
@@ -201,9 +247,23 @@ def put_action(books: Books, identifier: bytes, row: ActionRow) -> None:
     books.put(ActionRow, ActionRow.key(identifier), row)
 
 
+def redemption_of(books: Books, asset: bytes) -> AnnounceAction | None:
+    """Return the terms on which a bond is being redeemed or was redeemed, or None."""
+    row = books.asset(asset)
+    for identifier in actions_of(books, asset) if row is not None and row.flags & AssetFlag.MATURED else ():
+        action = require_action(books, identifier)
+        if action.terms.kind is ActionKind.REDEMPTION and action.status in (ActionStatus.PAYING, ActionStatus.PAID):
+            return action.terms
+    return None
+
+
 def payment_for(terms: AnnounceAction, units: int) -> int:
-    """What a holder of so many units gets, in the money's smallest unit. Nobody ever owes anything, or gets more than
-    64 bits can say: more money than that there is not."""
+    """Return ``payable``, limited to 64 bits: no more money than that exists."""
+    return min(payable(terms, units), U64_MAX)
+
+
+def payable(terms: AnnounceAction, units: int) -> int:
+    """Return the entitlement of so many units, in the money's smallest unit. It is never negative."""
     above, below = units * terms.amount, terms.per
     if terms.year_days:
         above *= (terms.rate - NO_RATE) * terms.days
@@ -213,7 +273,7 @@ def payment_for(terms: AnnounceAction, units: int) -> int:
     whole, rest = divmod(above, below)
     if terms.rounding is not Rounding.DOWN and 2 * rest >= below:
         whole += 2 * rest > below or terms.rounding is Rounding.HALF_UP or whole % 2
-    return min(whole, U64_MAX)
+    return whole
 
 
 def part_for(terms: AnnounceAction, share: int) -> int:
@@ -246,6 +306,10 @@ def end_record_days(books: Books, place: BlockContext) -> None:
 
     It does not wait its turn among the due work, for a transaction of the same block could be before it.
     """
+    if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and books.row(Resumed, Resumed.key()) is None:
+        if any(books.rows(OpenAction)):
+            books.put(Resumed, Resumed.key(), Resumed())
+            schedule(books, place.time_ms + 1, DueKind.RESUME_ACTIONS, bytes(32))
     for key, _ in books.rows(RecordDay):
         if int.from_bytes(key[1:9], "big") > place.time_ms:
             break
@@ -279,7 +343,8 @@ def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> b
 
 def set_claim_days(books: Books, asset: bytes) -> None:
     """Says anew for which trades of the asset ``brings_claim`` may be true: after one of its actions has changed."""
-    days = ClaimDays()
+    past = books.row(PastDays, PastDays.key(asset))
+    days = ClaimDays() if past is None else ClaimDays(past.due_before, past.made_before)
     identifiers = open_actions_of(books, asset)
     for row in [require_action(books, identifier) for identifier in identifiers]:
         terms, is_over = row.terms, row.status is not ActionStatus.ANNOUNCED
@@ -292,8 +357,22 @@ def set_claim_days(books: Books, asset: bytes) -> None:
             days = replace(days, made_before=max(days.made_before, terms.first_ex_day))
         else:
             days = replace(days, made_from=min(days.made_from, terms.first_ex_day))
-    books.put(ClaimDays, ClaimDays.key(asset), days if identifiers else None)
-    set_asset_flag(books, asset, AssetFlag.CLAIMS, bool(identifiers))
+    has_claims = bool(identifiers) or past is not None
+    books.put(ClaimDays, ClaimDays.key(asset), days if has_claims else None)
+    set_asset_flag(books, asset, AssetFlag.CLAIMS, has_claims)
+
+
+def keep_for_claims(books: Books, identifier: bytes, terms: AnnounceAction) -> None:
+    """Index a paid action that closes, for the market claims of trades that settle later."""
+    if terms.kind is ActionKind.REDEMPTION:
+        return
+    past = books.row(PastDays, PastDays.key(terms.asset)) or PastDays()
+    if terms.kind is ActionKind.DIVIDEND:
+        past = replace(past, made_before=max(past.made_before, terms.first_ex_day))
+    else:
+        past = replace(past, due_before=max(past.due_before, terms.record_day + 1))
+    books.put(PastDays, PastDays.key(terms.asset), past)
+    books.put(PastAction, PastAction.key(terms.asset, terms.record_day.to_bytes(4, "big"), identifier), PastAction())
 
 
 def write_down(

@@ -18,11 +18,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, rows_over
 from p2pledger.ledger.market.conditions.parties import accounts_of, party_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in, encumbrances_of, locked_by
-from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.rule import BlockContext, require_account, require_asset
+from p2pledger.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power
@@ -158,6 +160,16 @@ def holds_on(books: Books, place: BlockContext, asset: bytes, account: bytes, on
                     if not wanted or left_only == 0:
                         break
     return result
+
+
+def disposable(books: Books, place: BlockContext, asset: bytes, account: bytes) -> int:
+    """Return the free units that no order holds, and in which no customer has a share."""
+    free, flags = books.holding(asset, account).free, require_account(books, account).flags
+    if flags & AccountFlag.OMNIBUS.value:
+        free -= allocated(books, account, asset)
+    if flags & AccountFlag.ORDERED.value or require_asset(books, asset).flags & AssetFlag.ORDERED.value:
+        free -= sum(held.amount for held in holds_on(books, place, asset, account, FREE_SPOT) if held.stay)
+    return max(0, free)
 
 
 def _holds(

@@ -46,6 +46,7 @@ WIND_DOWN: Final = frozenset({
     "authorise_penalties", "end_limit", "release_units", "leave_market", "post_cover", "withdraw_cover", "close_cycle",
     "post_draft", "sign_draft", "execute_draft", "decline_draft", "set_recovery", "cancel_recovery",
     "retry_task", "cancel_task",
+    "pay_obligation", "set_off_obligations", "write_off_obligation",
 })  # fmt: skip
 """The operations that serve or end what was agreed before. ``_winds_down`` knows those that only sometimes do."""
 

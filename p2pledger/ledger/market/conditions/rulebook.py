@@ -101,6 +101,8 @@ ARTICLES: Final[tuple[Article, ...]] = (
             ("set_fail_rules",), roles=(Role.OPERATOR, Role.DEPOSITORY, Role.VENUE)),
     Article("parties split their own trades and pay their own penalties",
             ("allow_partial", "settle_part", "allocate_block", "authorise_penalties")),
+    Article("parties pay, set off and write off their own debts",
+            ("pay_obligation", "set_off_obligations", "write_off_obligation")),
     Article("central banks authorise money", ("authorise_money", "set_payment_policy"), roles=(Role.CENTRAL_BANK,)),
     Article("the attestor of a money attests its deposits", ("attest",)),
     Article("central banks and supervisors quarantine a bank's money",

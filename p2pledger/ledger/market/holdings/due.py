@@ -52,6 +52,7 @@ class DueKind(IntEnum):
     GUARDIANS = 31
     RECORD_DATE = 32
     COLLECT_DEBTS = 34
+    RESUME_ACTIONS = 35
     REVIEW_GUARANTEE = 41
 
 

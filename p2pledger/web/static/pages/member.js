@@ -10,6 +10,7 @@ import { contractTable } from "./contract.js";
 import { draftTable, waitingDrafts } from "./drafts.js";
 import { instructionTable } from "./instructions.js";
 import { ladders } from "./ladder.js";
+import { obligationTable } from "./obligations.js";
 
 export default async function ({ page, id, signal }) {
   return page === "members" || !id ? all() : desk(id, signal);
@@ -43,6 +44,7 @@ async function desk(who, signal) {
   const ahead = await Promise.all([
     section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
     section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true }),
+    section(t("obligations"), () => pages(`${path}/obligations`), obligationTable, { wide: true, live: signal }),
     section(t("menu.contracts"), () => get(`${path}/contracts`), contractTable, { wide: true }),
   ]);
   const name = party.name || who;

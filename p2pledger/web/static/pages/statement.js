@@ -6,6 +6,7 @@ import { h } from "../dom.js";
 import { account, asset, block as blockLink, link, reference, text } from "../links.js";
 import { dayChooser, empty, heading, mark, section, table } from "../parts.js";
 import { amount, said, t, time } from "../words.js";
+import { obligationTable } from "./obligations.js";
 
 export default async function ({ id, parameters }) {
   const party = await get(`parties/${part(id)}`);
@@ -25,7 +26,7 @@ const place = () => [
   { head: t("asset"), cell: (line) => [asset(line.asset), line.bucket !== "free" && h("span", { class: "why" }, said("bucket", line.bucket))] },
 ];
 
-const statement = ({ adds_up, balances, lines }) => [
+const statement = ({ adds_up, balances, lines, obligations }) => [
   h("h2", {}, t("statement.balances"), " ", adds_up ? mark("good", t("statement.adds_up")) : mark("bad", t("statement.differs"))),
   table({
     caption: t("statement.balances"),
@@ -45,4 +46,5 @@ const statement = ({ adds_up, balances, lines }) => [
       { head: t("balance"), cell: (line) => amount(line.balance), number: true },
     ],
   }) : empty(t("statement.none")),
+  obligations.length > 0 && [h("h2", {}, t("obligations")), obligationTable({ rows: obligations })],
 ];

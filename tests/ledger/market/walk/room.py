@@ -72,6 +72,7 @@ from p2pledger.primitives.market.instructions import Leg, Origin
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.market.money import MoneyKind
 from p2pledger.primitives.market.netting import NETTING_OPERATIONS
+from p2pledger.primitives.market.obligations import OBLIGATION_OPERATIONS
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RoleNumber, Tier
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
@@ -94,7 +95,7 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
-from tests.ledger.market.walk import fails, netting, repos
+from tests.ledger.market.walk import fails, netting, obligations, repos
 from tests.ledger.market.walk.credit import draw_credit
 from tests.ledger.market.walk.governance import draw_governance
 from tests.ledger.market.walk.keys import draw_draft, draw_recovery
@@ -302,6 +303,8 @@ class Room:
             return repos.draw(self, kind)
         if kind in CREDIT_OPERATIONS:
             return draw_credit(self, kind)
+        if kind in OBLIGATION_OPERATIONS:
+            return obligations.draw(self, kind)
         if kind in FAIL_OPERATIONS:
             return fails.draw(self, kind)
         operation = getattr(self, operation_name(kind))()

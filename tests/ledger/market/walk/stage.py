@@ -42,6 +42,7 @@ from p2pledger.ledger.market.features.settlement.settling import simulate_settle
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind, next_due_ms
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.receipts import Receipt
+from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome, execute_block, simulate
 from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
@@ -74,6 +75,7 @@ from tests.ledger.market.market_world import (
 )
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk.credit import recount_credit
+from tests.ledger.market.walk.obligations import with_debts
 from tests.ledger.market.walk.ways import Act, Spot, spots, trespasses
 from tests.ledger.small_market import copy_into, header, key
 
@@ -429,6 +431,9 @@ def founded(engine: str) -> Stage:
     do([calendar("A"), calendar("B", utc_offset_minutes=600, late=Lateness.MOVE)], "operator")
     do([AgreeLink(b"CSDC", b"CCDC", BOND[:12], 100_000), AgreeLink(b"CCDC", b"CSDC", BOND[:12], 100_000)],
        "csdc", "ccdc")  # fmt: skip
+    if stage.rules_version >= 5:
+        place = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
+        stage.version = with_debts(stage.version, place)
     stage.checked, stage.reference, stage.spots = True, copy_into(_reference, stage.version), spots(stage.version)
     stage.add_up()
     return stage

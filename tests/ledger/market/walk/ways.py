@@ -6,7 +6,8 @@ won, and adds up what the operations that succeeded, and the due work whose time
 
     from        by                                                            to
     free        transfer, take_offer (the price), a settlement not locked,    the other side's free units
-                due work on a contract, a part, a penalty
+                due work on a contract, a part, a penalty or an obligation;
+                pay_obligation
                 lock, lock_instruction, place_offer, open_escrow, pay_across  locked, settling, escrowed, pending
                 redeem, cross, pay_across (money, and reserves)               nowhere, the other register, the bank
                 due work: margin, a drawn payment, a redemption               pledged, paid_in, nowhere
@@ -39,7 +40,13 @@ from typing import Any
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, Entitled, OpenAction, payment_for
+from p2pledger.ledger.market.conditions.corporate_actions import (
+    ActionRow,
+    Entitled,
+    OpenAction,
+    actions_of,
+    payment_for,
+)
 from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.conditions.money import Money
 from p2pledger.ledger.market.conditions.orders import OrderRow
@@ -49,7 +56,7 @@ from p2pledger.ledger.market.features.escrow.rules import EscrowRow
 from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus, queue_of
 from p2pledger.ledger.market.features.settlement.credit.commitments import Position
-from p2pledger.ledger.market.features.settlement.market_claims import MarketClaim
+from p2pledger.ledger.market.features.settlement.market_claims import LateLeg, MarketClaim
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
@@ -62,7 +69,7 @@ from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, Reserv
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_text
-from tests.ledger.market.walk import fails, netting, repos
+from tests.ledger.market.walk import fails, netting, obligations, repos
 
 FREE, LOCKED, SETTLING, ESCROWED, PENDING, PAID_IN, PLEDGED, COMMITTED = Bucket
 Spot = tuple[bytes, bytes, Bucket, bytes]
@@ -167,6 +174,7 @@ class _Walked:
         if due:
             netting.add_due_work(self.found, self.before, self.after, self.spots)
         repos.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
+        obligations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         for part in fails.new_parts(self.before, self.after):
             self._settlement(part)
         fails.penalties_paid(self.before, self.after, self.found)
@@ -282,7 +290,7 @@ class _Walked:
         self.found.gains |= {(row.terms.money, account) for account in (*written, *holders)}
         now = self.after.row(ActionRow, ActionRow.key(identifier))
         assert now is not None
-        if row.is_drawn:
+        if row.is_drawn or now.paid_in > row.paid_in or now.total:
             self.found.set_aside(row.terms.money, row.terms.by, PAID_IN, max(0, now.due - row.paid_in), identifier)
         if row.terms.kind is actions.ActionKind.REDEMPTION:
             for _, coupon in self.before.rows(ActionRow):
@@ -321,6 +329,9 @@ class _Walked:
     def _claims_passed(self, instruction: bytes) -> None:
         for row_key, claim in self.before.rows(MarketClaim, MarketClaim.prefix(instruction)):
             self._income_passed(row_key[37:69], claim.units, claim.debtor, claim.creditor)
+        for _, late in self.before.rows(LateLeg, LateLeg.prefix(instruction)):
+            for action in actions_of(self.before, late.asset):
+                self._income_passed(action, late.units, late.deliverer, late.receiver)
 
     def _income_passed(self, action: bytes, units: int, debtor: bytes, creditor: bytes) -> None:
         terms = self.row(ActionRow, ActionRow.key(action)).terms
@@ -351,9 +362,9 @@ class _Walked:
                 self._drawn(identifier, leg)
             self.found.gains.add((leg.asset, leg.taker))
             # What the units earn may pass on in the same block, to either side.
-            for row_key, _ in self.before.rows(OpenAction, OpenAction.prefix(leg.asset)):
-                self._income_passed(row_key[17:49], leg.amount, leg.giver, leg.taker)
-                self._income_passed(row_key[17:49], leg.amount, leg.taker, leg.giver)
+            for action in actions_of(self.before, leg.asset):
+                self._income_passed(action, leg.amount, leg.giver, leg.taker)
+                self._income_passed(action, leg.amount, leg.taker, leg.giver)
 
     def _drawn(self, identifier: bytes, leg: LegRow) -> None:
         self._committed_out(Position(leg.giver, leg.asset, self.row(InstructionRow, identifier).by), leg.amount)

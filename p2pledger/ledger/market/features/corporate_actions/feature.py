@@ -10,7 +10,10 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     ClaimDays,
     Entitled,
     OpenAction,
+    PastAction,
+    PastDays,
     RecordDay,
+    Resumed,
 )
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
@@ -32,12 +35,24 @@ from p2pledger.primitives.schema.fields import (
 
 CORPORATE_ACTIONS: Final = Feature(
     name="corporate actions",
-    rows=(ActionRow, ActionOf, RecordDay, OpenAction, Entitled, ClaimDays, bonds.BondRow),
+    rows=(
+        ActionRow,
+        ActionOf,
+        RecordDay,
+        OpenAction,
+        Entitled,
+        ClaimDays,
+        PastAction,
+        PastDays,
+        Resumed,
+        bonds.BondRow,
+    ),
     rules={**servicing.RULES, **bonds.RULES},
     scheduled_tasks={
         DueKind.RECORD_DATE: end_record_date,
         DueKind.RECORD_HOLDERS: servicing.record_holders,
         DueKind.PAY_HOLDERS: servicing.pay_holders,
+        DueKind.RESUME_ACTIONS: servicing.resume_actions,
         DueKind.BOND: bonds.service_bond,
     },
     views=(
@@ -48,6 +63,6 @@ CORPORATE_ACTIONS: Final = Feature(
     encumbrancers=(Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),),
     tasks=reports.tasks,
     statement=NotApplicable("its payments are listed as movements, and its status is public"),
-    exposure=NotApplicable("holding a security is no bilateral exposure; the view income lists what an issuer owes"),
+    exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
 )

@@ -15,15 +15,14 @@ from itertools import islice
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, holders_behind, payment_for
-from p2pledger.ledger.market.conditions.custody import allocated
-from p2pledger.ledger.market.conditions.held import holds_on
-from p2pledger.ledger.market.conditions.omnibus import credit_customer, reallocate, require_unordered
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, holders_behind, payable, payment_for
+from p2pledger.ledger.market.conditions.held import disposable
+from p2pledger.ledger.market.conditions.omnibus import reallocate, require_unordered
+from p2pledger.ledger.market.features.corporate_actions.payout import pay_out
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
-from p2pledger.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["next_round_ms", "redeem_next"]
@@ -34,24 +33,20 @@ def redeem_next(
 ) -> tuple[ActionRow, int]:
     """Pays the next holders: (the action as it is then, how many were looked at). After the last one ``paid_to`` is
     empty again."""
-    terms, spot, paid = row.terms, Spot(Bucket.PAID_IN, identifier), row.paid
-    asset, money = terms.asset, terms.money
+    terms, asset = row.terms, row.terms.asset
     holders = list(islice(holders_behind(books, asset, row.paid_to), piece))
     for account, customer, share in holders:
         if customer:
             units = _from_customer(books, place, asset, account, customer, share)
         else:
-            units = _disposable(books, place, asset, account)
+            units = disposable(books, place, asset, account)
         if not units:
             continue
         move(books, place, Movement(asset, account, FREE_SPOT, None, FREE_SPOT, units, Cause.REDEMPTION, 0))
-        if amount := payment_for(terms, units):
-            move(books, place, Movement(money, terms.by, spot, account, FREE_SPOT, amount, Cause.SETTLEMENT, 0))
-            paid += amount
-            if customer:
-                credit_customer(books, account, money, customer, amount)
+        amount = payable(terms, units) if row.total else payment_for(terms, units)
+        row = pay_out(books, place, identifier, row, account, customer, amount)
     paid_to = holders[-1][0] + holders[-1][1] if len(holders) == piece else b""
-    return replace(row, paid=paid, paid_to=paid_to), len(holders)
+    return replace(row, paid_to=paid_to), len(holders)
 
 
 def next_round_ms(books: Books, place: BlockContext, row: ActionRow) -> int:
@@ -59,16 +54,6 @@ def next_round_ms(books: Books, place: BlockContext, row: ActionRow) -> int:
     if row.paid_to:
         return place.time_ms
     return require_calendar(books, row.terms.calendar).next_settlement_ms(0, place.time_ms + 1)
-
-
-def _disposable(books: Books, place: BlockContext, asset: bytes, account: bytes) -> int:
-    """The free units that no order holds, and in which no customer has a share."""
-    free, flags = books.holding(asset, account).free, require_account(books, account).flags
-    if flags & AccountFlag.OMNIBUS.value:
-        free -= allocated(books, account, asset)
-    if flags & AccountFlag.ORDERED.value or require_asset(books, asset).flags & AssetFlag.ORDERED.value:
-        free -= sum(held.amount for held in holds_on(books, place, asset, account, FREE_SPOT) if held.stay)
-    return max(0, free)
 
 
 def _from_customer(books: Books, place: BlockContext, asset: bytes, account: bytes, customer: bytes, share: int) -> int:

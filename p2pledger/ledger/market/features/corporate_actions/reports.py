@@ -1,11 +1,13 @@
-"""The entries of corporate actions in tasks and the cash ladder."""
+"""The entries of corporate actions in tasks, exposure and the cash ladder."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, Entitled, payable
 from p2pledger.ledger.market.feature import (
     CashFlow,
+    Receivable,
 )
 from p2pledger.ledger.market.features.contracts.views import untold_text
 from p2pledger.ledger.market.features.corporate_actions.bonds import STALLED, BondRow
@@ -13,6 +15,8 @@ from p2pledger.ledger.market.features.corporate_actions.views import income_line
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.days import calendar_of
+from p2pledger.ledger.tables import Holding
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
 
@@ -42,6 +46,26 @@ def _bond_tasks(read: Reading, asset: bytes, accounts: set[bytes]) -> Iterator[T
         for account in accounts & {row.terms.by, *row.terms.publishers}:
             operation = "publish_value" if account in row.terms.publishers else "wait"
             yield TaskLine(operation, asset, account, row.next_ms, what)
+
+
+def exposure(read: Reading) -> Iterator[Receivable]:
+    """Yield each holder's entitlement to an underfunded action whose payment time has passed."""
+    for identifier, row in unpaid_actions(read):
+        if row.status is not ActionStatus.RECORDED or not row.missing or row.pay_ms > read.place.time_ms:
+            continue
+        terms = row.terms
+        if terms.kind is ActionKind.REDEMPTION:
+            holders = ((key[16:], each.total) for key, each in read.books.rows(Holding, terms.asset))
+        else:
+            entitled = read.books.rows(Entitled, Entitled.prefix(identifier))
+            holders = ((key[33:65], each.units) for key, each in entitled if not each.customer)
+        for account, units in holders:
+            if read.scope.may_read_any((account, terms.by)):
+                amount = payable(terms, units)
+                yield Receivable(account, terms.by, terms.money, "overdue", amount)
+                yield Receivable(
+                    account, terms.by, terms.money, "secured", min(amount, amount * row.paid_in // row.due)
+                )
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:

@@ -4,14 +4,16 @@
     recording     the holders of record are being stored (``conditions/corporate_actions.py``)
     recorded      each entitlement and the total are known; the issuer pays in, unless it already has
     paying        holder by holder, from the settlement time of the payment date
-    paid          the remainder returns to the issuer. Entitlements are kept for 20 business days, for market
-                  claims on trades that settle late (``settlement/market_claims.py``)
+    paid          the remainder returns to the issuer. The action stays open for 20 business days; trades that
+                  settle late bring market claims even after that (``settlement/market_claims.py``)
 
 A redemption records no holders (``redemption.py``). A bond can announce its payments automatically (``bonds.py``).
 
 The issuer's funding moves from its free money to the bucket PAID_IN, under the action's identifier. It is then reserved
 for the holders, and no order over the issuer stops it. If it is missing on the payment date, no holder is paid, since
-otherwise some would get everything and others nothing. The action pays in the block after the money arrives.
+otherwise some would get everything and others nothing. The action pays in the block after the money arrives. From
+rules version 5 it waits at most 30 days. The ledger then adds the issuer's free money and pays pro rata, and the issuer
+owes each holder the rest (``payout.py``).
 
 Recording and paying are scheduled tasks that run in batches and share each block's budget with other tasks. Each batch
 stores its progress in the state, so block boundaries and restarts make no difference, and no holder is paid twice.
@@ -34,19 +36,23 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     Entitled,
     OpenAction,
     RecordDay,
+    Resumed,
     holders_behind,
+    keep_for_claims,
     open_actions_of,
     part_for,
+    payable,
     payment_for,
     put_action,
     require_action,
     set_claim_days,
     write_down,
 )
+from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.instruments import circulating
-from p2pledger.ledger.market.conditions.omnibus import credit_customer
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
+from p2pledger.ledger.market.features.corporate_actions.payout import pay_out
 from p2pledger.ledger.market.features.corporate_actions.redemption import next_round_ms, redeem_next
 from p2pledger.ledger.market.features.settlement.market_claims import claims_end_ms
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
@@ -56,6 +62,8 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.ledger.tables import AssetFlag, register_of
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX, big_bytes
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import (
     ActionKind,
@@ -69,6 +77,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = [
     "RULES",
@@ -83,6 +92,8 @@ __all__ = [
     "withdraw_drawn",
 ]
 
+GRACE_MS: Final = 30 * DAY_MS
+"""How long after the payment time an underfunded action waits for the issuer's money."""
 _PIECE: Final = 128
 """Holders that one item of due work looks at."""
 _MOST_AT_ONCE: Final = 64
@@ -293,6 +304,8 @@ class FundActionRule:
         require_amount(amount)
         row = _pay_in(books, place, identifier, row, amount, operation.code)
         if row.status is ActionStatus.RECORDED and not row.missing:
+            if place.has(Gate.UNFUNDED_INCOME_IS_OWED):
+                unschedule(books, row.pay_ms + GRACE_MS, DueKind.PAY_HOLDERS, identifier)
             schedule(books, max(row.pay_ms, place.time_ms), DueKind.PAY_HOLDERS, identifier)
 
 
@@ -340,29 +353,26 @@ def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
     if row.status is ActionStatus.PAID:
         return _forget_holders(books, place, reference, row)
     if row.status is ActionStatus.RECORDED and _may_begin(books, place, reference, row):
-        row = replace(require_action(books, reference), status=ActionStatus.PAYING)
+        row = require_action(books, reference)
+        if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and (row.missing or row.due == U64_MAX):
+            row = _add_up(books, place, reference, row)
+            if row.paid_to:
+                put_action(books, reference, row)
+                schedule(books, place.time_ms, DueKind.PAY_HOLDERS, reference)
+                return _piece(place)
+        row = replace(row, status=ActionStatus.PAYING)
         if row.terms.kind is ActionKind.REDEMPTION:  # Encumbered units outlive a call, but earn nothing after it.
             withdraw_drawn(books, place, row.terms.asset, 0)
     if row.status is not ActionStatus.PAYING:
         return 1
     if row.terms.kind is ActionKind.REDEMPTION:
         return _redeem(books, place, reference, row)
-    terms, spot, piece = row.terms, Spot(Bucket.PAID_IN, reference), _piece(place)
-    after = Entitled.key(reference, row.paid_to) if row.paid_to else None
-    next_ones = list(islice(books.rows(Entitled, Entitled.prefix(reference), after), piece))
-    paid = row.paid
+    next_ones = _next_entitled(books, place, reference, row)
     for key, entitled in next_ones:
-        account, customer = key[33:65], entitled.customer
-        got = part_for(terms, entitled.units) if customer else payment_for(terms, entitled.units)
-        books.put(Entitled, key, Entitled(entitled.units, got, customer, entitled.for_customers))
-        amount = got - entitled.for_customers
-        if amount:
-            cause = Cause.SETTLEMENT
-            move(books, place, Movement(terms.money, terms.by, spot, account, FREE_SPOT, amount, cause, 0))
-            paid += amount
-            if customer:
-                credit_customer(books, account, terms.money, customer, amount)
-    row = replace(row, paid=paid, holders=row.holders - len(next_ones))
+        amount = _entitlement(row.terms, entitled, is_exact=bool(row.total))
+        books.put(Entitled, key, replace(entitled, got=min(amount + entitled.for_customers, U64_MAX)))
+        row = pay_out(books, place, reference, row, key[33:65], entitled.customer, amount)
+    row = replace(row, holders=row.holders - len(next_ones))
     if row.holders:
         row = replace(row, paid_to=next_ones[-1][0][33:])
         put_action(books, reference, row)
@@ -370,6 +380,54 @@ def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
     else:
         _end(books, place, reference, row, ActionStatus.PAID, 0)
     return len(next_ones)
+
+
+def _next_entitled(
+    books: Books, place: BlockContext, identifier: bytes, row: ActionRow
+) -> list[tuple[bytes, Entitled]]:
+    after = Entitled.key(identifier, row.paid_to) if row.paid_to else None
+    return list(islice(books.rows(Entitled, Entitled.prefix(identifier), after), _piece(place)))
+
+
+def _entitlement(terms: AnnounceAction, entitled: Entitled, *, is_exact: bool) -> int:
+    """Return the amount due to a customer, or to an account for itself. Only an exact one may exceed 64 bits."""
+    if entitled.customer:
+        return part_for(terms, entitled.units)
+    if is_exact and entitled.for_customers < U64_MAX:
+        return payable(terms, entitled.units) - entitled.for_customers
+    return payment_for(terms, entitled.units) - entitled.for_customers
+
+
+def _add_up(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> ActionRow:
+    """Set the total for a pro-rata payment, if the money is short of it.
+
+    ``due`` stops at 64 bits. A larger total is added up in batches, and ``paid_to`` is not empty until that is done.
+    """
+    total = row.due
+    if row.terms.kind is ActionKind.REDEMPTION:
+        total = payable(row.terms, circulating(books, row.terms.asset))
+    elif total == U64_MAX:
+        batch = _next_entitled(books, place, identifier, row)
+        total = int.from_bytes(row.served, "big") + sum(
+            _entitlement(row.terms, each, is_exact=True) for _, each in batch
+        )
+        if len(batch) == _piece(place):
+            return replace(row, served=big_bytes(total), paid_to=batch[-1][0][33:])
+    return replace(row, total=big_bytes(total) if total > row.paid_in else b"", served=b"", paid_to=b"")
+
+
+def resume_actions(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: gives a task to the next underfunded actions of earlier rules versions. It runs once."""
+    progress, piece = books.row(Resumed, Resumed.key()) or Resumed(), _piece(place)
+    keys = [key for key, _ in islice(books.rows(OpenAction, after=progress.after or None), piece)]
+    for key in keys:
+        row = require_action(books, key[17:49])
+        if row.status is ActionStatus.RECORDED and row.missing and not row.is_drawn:
+            schedule(books, row.pay_ms + GRACE_MS, DueKind.PAY_HOLDERS, key[17:49])
+    books.put(Resumed, Resumed.key(), Resumed(keys[-1] if len(keys) == piece else b""))
+    if len(keys) == piece:
+        schedule(books, place.time_ms, DueKind.RESUME_ACTIONS, reference)
+    return len(keys)
 
 
 def _redeem(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
@@ -394,6 +452,8 @@ def _forget_holders(books: Books, place: BlockContext, identifier: bytes, row: A
     if len(next_ones) == piece:
         schedule(books, place.time_ms, DueKind.PAY_HOLDERS, identifier)
     else:
+        if place.has(Gate.CLAIMS_NEVER_LAPSE):
+            keep_for_claims(books, identifier, row.terms)
         _close(books, identifier, row.terms.asset)
     return len(next_ones)
 
@@ -405,7 +465,7 @@ def _close(books: Books, identifier: bytes, asset: bytes) -> None:
 
 def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> bool:
     """Whether the holders are paid now. A day that was closed at short notice moves the payment to the next one; money
-    that is missing does when it comes (``FundActionRule``), or can be drawn."""
+    that is missing does when it comes (``FundActionRule``), can be drawn, or the grace period ends."""
     calendar = require_calendar(books, row.terms.calendar)
     day = calendar.day_of(row.pay_ms)
     following, _ = calendar.moved_on(day)
@@ -414,12 +474,29 @@ def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: Action
         put_action(books, identifier, replace(row, pay_ms=pay_ms))
         schedule(books, pay_ms, DueKind.PAY_HOLDERS, identifier)
         return False
+    if row.missing and place.has(Gate.UNFUNDED_INCOME_IS_OWED):
+        if place.time_ms >= row.pay_ms + GRACE_MS:
+            _draw_available(books, place, identifier, row)
+            return True
+        if not row.is_drawn:
+            schedule(books, row.pay_ms + GRACE_MS, DueKind.PAY_HOLDERS, identifier)
     if row.missing and row.is_drawn:
         try:
             row = _pay_in(books, place, identifier, row, row.missing, 0)
         except Refused:
             schedule(books, place.time_ms + RETRY_MS, DueKind.PAY_HOLDERS, identifier)
     return not row.missing
+
+
+def _draw_available(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> None:
+    """Pay in the issuer's free money, so that all holders share it. As debts are collected, the first would get all."""
+    mark = books.mark()
+    try:
+        _pay_in(
+            books, place, identifier, row, min(row.missing, disposable(books, place, row.terms.money, row.terms.by)), 0
+        )
+    except Refused:  # There is none, or a guard stops it.
+        books.back_to(mark)
 
 
 def _end(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator
+from itertools import islice
 
 from p2pledger.ledger.market.conditions.corporate_actions import (
     ActionRow,
@@ -15,9 +16,13 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.ledger.market.features.corporate_actions.servicing import GRACE_MS
+from p2pledger.ledger.market.features.obligations.views import owed_to
 from p2pledger.ledger.market.features.settlement.market_claims import claims_of
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
-from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX, Fields
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import ActionLine, Actions, Income, IncomeLine
@@ -79,6 +84,8 @@ def _next(read: Reading, row: ActionRow) -> str:
             return f"all holders are paid from {time_text(row.pay_ms)} on"
         case ActionStatus.PAYING:
             return f"{row.holders:,} holders are still to be paid"
+        case ActionStatus.PAID if row.total:
+            return f"it was paid pro rata; {read.called(row.terms.by)} owed the holders the rest as obligations"
     return ""
 
 
@@ -93,7 +100,10 @@ def missing_text(read: Reading, row: ActionRow) -> str:
     """What the issuer has still to pay in, and what happens when he does."""
     missing = f"{amount_text(row.missing, read.decimals(row.terms.money))} {asset_text(row.terms.money)}"
     when = "at once" if row.pay_ms <= read.place.time_ms else f"from {time_text(row.pay_ms)} on"
-    return f"{read.called(row.terms.by)} has to pay in {missing} more; then all holders are paid {when}"
+    text = f"{read.called(row.terms.by)} has to pay in {missing} more; then all holders are paid {when}"
+    if row.pay_ms <= read.place.time_ms and read.place.has(Gate.UNFUNDED_INCOME_IS_OWED):
+        text += f"; otherwise pro rata from {time_text(row.pay_ms + GRACE_MS)} on"
+    return text
 
 
 def unpaid_actions(read: Reading) -> Iterator[tuple[bytes, ActionRow]]:
@@ -110,9 +120,20 @@ def income(read: Reading, fields: Fields) -> Income:
     What trades pass on is counted where it belongs.
     """
     party = fields.binary("party", 32)
-    lines = income_lines(read, read.accounts_for("the income of", party))
+    accounts = read.accounts_for("the income of", party)
+    lines = [*income_lines(read, accounts), *islice(_owed_lines(read, accounts), PAGE)]
     lines.sort(key=lambda line: (line.pay_ms, line.asset, line.account))
     return Income(party, read.name(party), tuple(lines[:PAGE]))
+
+
+def _owed_lines(read: Reading, accounts: Collection[bytes]) -> Iterator[IncomeLine]:
+    """Yield income that has become an obligation. An obligation records no units."""
+    for _, _, debt in owed_to(read.books, accounts):
+        row = read.books.row(ActionRow, ActionRow.key(debt.reference))
+        if row is not None and debt.asset == row.terms.money:
+            what = f"{read.called(debt.debtor)} owes {'it' if debt.amount <= U64_MAX else 'more than this'}"
+            line = _income_line(read, debt.reference, row, debt.creditor, 0, what)
+            yield replace(line, amount=min(debt.amount, U64_MAX), is_fixed=True)
 
 
 def income_lines(read: Reading, accounts: Collection[bytes]) -> list[IncomeLine]:

@@ -1,4 +1,11 @@
-"""Collects obligations from the debtor's free units, oldest first."""
+"""Collects obligations from the debtor's free units.
+
+One task serves all obligations of a debtor in an asset, oldest first and in parts. Each payment passes all guards. An
+obligation that a guard refuses is skipped, so a creditor that may not hold the asset does not block the others.
+
+A new debt is collected at once. A queue that remains is retried at growing intervals. Retries fall on multiples of the
+interval, so all unpaid debts of a network together cause four blocks a day.
+"""
 
 from __future__ import annotations
 
@@ -6,14 +13,16 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.conditions.corporate_actions import payable, redemption_of
+from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.omnibus import credit_customer
 from p2pledger.ledger.market.features.obligations.rows import (
     Collection,
     Obligation,
     OwedBy,
     collect_at,
-    obligation,
+    listed,
+    owe,
     reduce,
     wake,
 )
@@ -27,38 +36,39 @@ _BATCH: Final = 32
 _RETRY_MS: Final = (60_000, 600_000, 3_600_000, 21_600_000)
 
 
-def pay(books: Books, place: BlockContext, identifier: bytes, row: Obligation, amount: int, operation: int) -> None:
-    """Pay at most the open amount from the debtor's free units. Raises the refusals of ``move``."""
-    move(
-        books,
-        place,
-        Movement(row.asset, row.debtor, FREE_SPOT, row.creditor, FREE_SPOT, amount, Cause.OWNER, operation),
-    )
+def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amount: int, operation: int = 0) -> None:
+    """Pay at most the open amount from the free units of ``source``. Raises the refusals of ``move``."""
+    row = listed(books, identifier)
+    move(books, place, Movement(row.asset, source, FREE_SPOT, row.creditor, FREE_SPOT, amount, Cause.OWNER, operation))
     if row.customer:
         credit_customer(books, row.creditor, row.asset, row.customer, amount)
     reduce(books, identifier, row, amount)
+    # Only a full payment wakes the creditor's own queue. Otherwise one unit could circle a ring of debts all day.
     if amount == row.amount:
         wake(books, place, row.creditor, row.asset)
 
 
 def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: collects the next obligations of a queue. The cost is their number."""
+    """Scheduled task: collects the next obligations of a queue. The cost is the number that it has read."""
     queue = books.row(Collection, Collection.key(reference))
     if queue is None:
         return 1
     debtor, asset = queue.debtor, queue.asset
     batch = list(islice(books.rows(OwedBy, OwedBy.prefix(debtor, asset), queue.after or None), _BATCH))
     after = batch[-1][0] if len(batch) == _BATCH else b""
+    redemption = redemption_of(books, asset)
     for _, entry in batch:
-        row = obligation(books, entry.obligation)
-        assert row is not None, "the state is broken: a queue lists no obligation"
-        amount = min(row.amount, books.holding(asset, debtor).free - allocated(books, debtor, asset))
-        if amount <= 0:
+        identifier, row = entry.obligation, listed(books, entry.obligation)
+        if redemption is not None:
+            _convert(books, place, identifier, row, redemption.money, payable(redemption, row.amount))
+            continue
+        amount = min(row.amount, disposable(books, place, asset, debtor))
+        if not amount:
             after = b""
             break
         mark = books.mark()
         try:
-            pay(books, place, entry.obligation, row, amount, 0)
+            pay(books, place, identifier, debtor, amount)
         except Refused:
             books.back_to(mark)
     queue = books.row(Collection, Collection.key(reference))
@@ -67,3 +77,9 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
         again_ms = place.time_ms if after else (place.time_ms // interval_ms + 1) * interval_ms
         collect_at(books, reference, replace(queue, after=after, rounds=queue.rounds + (not after)), again_ms)
     return len(batch)
+
+
+def _convert(books: Books, place: BlockContext, identifier: bytes, row: Obligation, money: bytes, amount: int) -> None:
+    """Replace a debt in a redeemed bond by a debt of its redemption money."""
+    reduce(books, identifier, row, row.amount)
+    owe(books, place, row.debtor, row.creditor, money, amount, row.cause, row.reference, row.customer)

@@ -4,23 +4,27 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.ledger.market.feature import Feature, NotApplicable
+from p2pledger.ledger.market.feature import Feature, NotApplicable, View
+from p2pledger.ledger.market.features.obligations import views
 from p2pledger.ledger.market.features.obligations.collection import collect_debts
+from p2pledger.ledger.market.features.obligations.invariants import check_obligations
 from p2pledger.ledger.market.features.obligations.rows import Collection, Obligation, OwedBy, OwedTo
+from p2pledger.ledger.market.features.obligations.rules import RULES
 from p2pledger.ledger.market.holdings.due import DueKind
-
-_UNUSED: Final = NotApplicable("no rule records an obligation yet")
+from p2pledger.ledger.market.reading.readers import Tells
+from p2pledger.ledger.tables import PART_KEY_WIDTH
+from p2pledger.primitives.schema.fields import Account, Blob
 
 OBLIGATIONS: Final = Feature(
     name="obligations",
     rows=(Obligation, OwedBy, OwedTo, Collection),
-    rules={},
+    rules=RULES,
     scheduled_tasks={DueKind.COLLECT_DEBTS: collect_debts},
-    views=(),
-    invariants=(),
+    views=(View("obligations", views.obligations, (Account("party"), Blob("after", 0, PART_KEY_WIDTH)), Tells.OWN),),
+    invariants=(check_obligations,),
     encumbrancers=NotApplicable("an obligation sets no units aside"),
-    tasks=_UNUSED,
-    statement=_UNUSED,
-    exposure=_UNUSED,
-    cash_ladder=_UNUSED,
+    tasks=views.tasks,
+    statement=NotApplicable("payments are listed as movements; a statement reads open obligations from the view"),
+    exposure=views.exposure,
+    cash_ladder=views.cash_flows,
 )

@@ -13,6 +13,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.codec import big_bytes
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import object_id
@@ -102,11 +103,9 @@ class Collection(PartRow):
     after: bytes = b""
 
 
-def obligation_id(
-    debtor: bytes, creditor: bytes, asset: bytes, cause: DebtCause, reference: bytes, customer: bytes = b""
-) -> bytes:
-    """Return the identifier under which ``owe`` records a debt."""
-    return object_id(_DOMAIN, debtor, b"".join((creditor, asset, bytes((cause,)), reference, customer)))
+def obligation_id(debtor: bytes, creditor: bytes, asset: bytes, cause: DebtCause, reference: bytes) -> bytes:
+    """Return the identifier under which ``owe`` records a debt that is not for a customer."""
+    return object_id(_DOMAIN, debtor, b"".join((creditor, asset, bytes((cause,)), reference)))
 
 
 def collection_id(debtor: bytes, asset: bytes) -> bytes:
@@ -116,6 +115,13 @@ def collection_id(debtor: bytes, asset: bytes) -> bytes:
 def obligation(books: Books, identifier: bytes) -> Obligation | None:
     """Return an obligation, or None if it has ended or never existed."""
     return books.row(Obligation, Obligation.key(identifier))
+
+
+def listed(books: Books, identifier: bytes) -> Obligation:
+    """Return an obligation that an index lists."""
+    row = obligation(books, identifier)
+    assert row is not None, "the state is broken: an index lists no obligation"
+    return row
 
 
 def owe(
@@ -132,15 +138,17 @@ def owe(
     """Record a debt and schedule its collection. For rules version 5 and later; it never refuses.
 
     The amount is added to an open obligation with the same identifier. An amount of 0 and a debt of an account to
-    itself record nothing.
+    itself record nothing. A debt for a ``customer`` of the creditor is always a new obligation.
     """
     if amount <= 0 or debtor == creditor:
         return
-    identifier = obligation_id(debtor, creditor, asset, cause, reference, customer)
+    key = Collection.key(collection_id(debtor, asset))
+    queue = books.row(Collection, key) or Collection(debtor, asset)
+    identifier = obligation_id(debtor, creditor, asset, cause, reference)
+    if customer:  # The debtor sees the identifier, and must not be able to test it against a list of customers.
+        identifier = object_id(_DOMAIN, identifier, place.height.to_bytes(8, "big") + big_bytes(queue.next_number))
     row = obligation(books, identifier)
     if row is None:
-        key = Collection.key(collection_id(debtor, asset))
-        queue = books.row(Collection, key) or Collection(debtor, asset)
         books.put(Collection, key, replace(queue, count=queue.count + 1, next_number=queue.next_number + 1))
         row = Obligation(debtor, creditor, asset, cause, reference, customer, place.time_ms, queue.next_number, b"")
         books.put(OwedBy, row.queue_key, OwedBy(identifier))
@@ -181,5 +189,4 @@ def collect_at(books: Books, reference: bytes, queue: Collection, time_ms: int) 
 
 
 def _set_amount(books: Books, identifier: bytes, row: Obligation, amount: int) -> None:
-    owed = amount.to_bytes((amount.bit_length() + 7) // 8, "big")
-    books.put(Obligation, Obligation.key(identifier), replace(row, owed=owed))
+    books.put(Obligation, Obligation.key(identifier), replace(row, owed=big_bytes(amount)))

@@ -1,7 +1,8 @@
 """Income on collateral: the issuer pays the holder of record, and the ledger passes it on as the repo requires.
 
 Under title transfer the buyer owes the seller the income, even after selling the units (*manufactured income*). Under a
-pledge the seller owes it to the buyer if so agreed. The debt is collected only after the issuer has paid.
+pledge the seller owes it to the buyer if so agreed. The debt is collected only after the issuer has paid. If the
+issuer paid only a part, the payer passes on its claim for the rest.
 
 Corporate actions are unaware of repos. A repo processes past record dates before any change to it, and once a day, so
 its units are still the ones it had on those dates.
@@ -22,6 +23,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
+from p2pledger.ledger.market.features.obligations.income import assign_unpaid
 from p2pledger.ledger.market.features.repo.deadlines import delayed, retry_ms
 from p2pledger.ledger.market.features.repo.delivery import Delivery
 from p2pledger.ledger.market.features.repo.rows import (
@@ -68,6 +70,7 @@ def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow]) -> li
             if action.terms.kind is ActionKind.REDEMPTION:
                 if row.passes_title and action.status in (ActionStatus.PAYING, ActionStatus.PAID):
                     proceeds = payment_for(action.terms, before.units)
+                    proceeds -= assign_unpaid(books, place, action, row.buyer, row.seller, proceeds)
                     row = replace(row, asset=action.terms.money, units=proceeds, noted_ms=place.time_ms)
             elif before.noted_ms < action.record_ms <= place.time_ms:
                 earned[row.agreement, payer, payee, action.terms.id] += before.units
@@ -98,6 +101,10 @@ def collect_debt(books: Books, place: BlockContext, reference: bytes) -> int:
         wait_ms = RETRY_MS if action.missing else _WHILE_PAYING_MS
         put_debt(books, debt, max(action.pay_ms, place.time_ms + wait_ms))
         return 1
+    # An amount below the full income shows that an earlier attempt has assigned the unpaid part.
+    if debt.action and action.total and debt.amount == payment_for(action.terms, debt.units):
+        assigned = assign_unpaid(books, place, action, debt.payer, debt.payee, debt.amount)
+        debt = replace(debt, amount=debt.amount - assigned)
     delivery = Delivery()
     delivery.transfer(debt.money, debt.payer, debt.payee, debt.amount)
     failure, calendar = delivery.attempt(books, place), calendar_under(books, debt.agreement)

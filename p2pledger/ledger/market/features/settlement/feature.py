@@ -30,7 +30,7 @@ from p2pledger.ledger.market.features.settlement.fails.penalties import assess_p
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty
 from p2pledger.ledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow
 from p2pledger.ledger.market.features.settlement.invariants import check_settlement
-from p2pledger.ledger.market.features.settlement.market_claims import MarketClaim, pay_claims
+from p2pledger.ledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
 from p2pledger.ledger.market.features.settlement.matching import Statement
 from p2pledger.ledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -54,7 +54,7 @@ _AFTER_KEY: Final = Blob("after", 0, PART_KEY_WIDTH)
 SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
-        *(InstructionRow, LegRow, AffirmationRow, Statement, MarketClaim),
+        *(InstructionRow, LegRow, AffirmationRow, Statement, MarketClaim, LateLeg),
         *(LimitRow, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt),
     ),

@@ -4,20 +4,20 @@ For example, a bond sale due by the record date settles late: the seller is stil
 interest that belongs to the buyer. ``conditions/corporate_actions.py`` defines the affected trades and the entitled
 side.
 
-    noted      when the trade settles
-    passed on  in money, when the corporate action is paid; at once for a trade that settles later
-    waiting    while the debtor has not received the income, or no longer has it free: retried every business day
-    expired    20 business days after the holders were paid, as for unsettled trades: left to the parties
+A claim is noted when the trade settles, however late that is. Once the corporate action is paid, the claim becomes an
+obligation for the full income of the traded units, whatever the debtor held or received. If the issuer paid only a
+part, the debtor passes on that part and its claim on the issuer for the rest (``obligations/income.py``).
 
-A claim is paid in full or not at all, and only from the account's income from the same corporate action. A seller that
-itself bought the units late passes on the income from its own claim.
+Before rules version 5 a claim is paid in full or not at all, and only from the debtor's income from the same action. It
+is retried every business day, and lapses 20 business days after the holders were paid.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import ClassVar, Final
+from itertools import islice
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
@@ -25,11 +25,16 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
     Entitled,
+    PastAction,
+    PastDays,
     brings_claim,
     open_actions_of,
+    payable,
     payment_for,
     require_action,
 )
+from p2pledger.ledger.market.features.obligations.income import assign_unpaid, issuer_debt_id
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, obligation, owe
 from p2pledger.ledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow, LegRow
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
@@ -37,11 +42,17 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.schema.forms import since
 
 __all__ = ["MarketClaim", "amount_due", "claims_end_ms", "claims_of", "note_claims", "pay_claims"]
 
 _WHILE_PAYING_MS: Final = 60_000
 """How long a claim waits for a corporate action that is being paid, over many blocks."""
+_MAX_ROUNDS: Final = 16
+"""Blocks for which a claim on an underfunded action waits for the earlier links of a chain of trades."""
+_BATCH: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +66,29 @@ class MarketClaim(PartRow):
     debtor: bytes
     creditor: bytes
     units: int
+    rounds: Annotated[int, since(5)] = 0
+
+
+@dataclass(frozen=True, slots=True)
+class LateLeg(PartRow):
+    """Under a settled instruction and a leg's number (4 bytes): a leg whose claims on closed actions are being noted.
+
+    Their number has no limit, so a task reads them in batches. ``after`` is its position among the ``PastAction`` rows.
+    ``noted`` lists the actions that were open at settlement, and may have closed since.
+    """
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 19
+
+    deliverer: bytes
+    receiver: bytes
+    units: int
+    asset: bytes
+    trade_day: int
+    settle_day: int
+    settled_ms: int
+    noted: tuple[bytes, ...]
+    after: bytes
 
 
 def note_claims(
@@ -64,7 +98,15 @@ def note_claims(
     for index, leg in enumerate(legs):
         if not require_asset(books, leg.asset).flags & AssetFlag.CLAIMS:
             continue
-        for identifier in open_actions_of(books, leg.asset):
+        identifiers = open_actions_of(books, leg.asset)
+        past = books.row(PastDays, PastDays.key(leg.asset))
+        if past is not None and (row.settle_day < past.due_before or row.trade_day < past.made_before):
+            start = PastAction.key(leg.asset, row.trade_day.to_bytes(4, "big"))
+            days = row.trade_day, row.settle_day
+            late = LateLeg(leg.giver, leg.taker, leg.amount, leg.asset, *days, place.time_ms, tuple(identifiers), start)
+            books.put(LateLeg, LateLeg.key(instruction, index.to_bytes(4, "big")), late)
+            schedule(books, place.time_ms, DueKind.PAY_CLAIMS, instruction)
+        for identifier in identifiers:
             action = require_action(books, identifier)
             if not brings_claim(action, row.trade_day, row.settle_day, place.time_ms):
                 continue
@@ -76,7 +118,7 @@ def note_claims(
 
 
 def claims_end_ms(books: Books, row: ActionRow) -> int:
-    """Until when the claims on what a corporate action has paid are tried."""
+    """Return when a paid action closes. Before rules version 5 its claims lapse then."""
     calendar = require_calendar(books, row.terms.calendar)
     day = calendar.business_days_after(calendar.day_of(row.ended_ms), EXPIRY_BUSINESS_DAYS)
     return calendar.settlement_ms(day)
@@ -84,19 +126,53 @@ def claims_end_ms(books: Books, row: ActionRow) -> int:
 
 def pay_claims(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: pays the market claims of one trade. The cost is their number."""
+    cost = _note_past_claims(books, place, reference)
     claims = list(books.rows(MarketClaim, MarketClaim.prefix(reference)))
     for key, claim in claims:
         identifier = key[37:69]
         action = require_action(books, identifier)
         if action.status is ActionStatus.PAYING:
             schedule(books, place.time_ms + _WHILE_PAYING_MS, DueKind.PAY_CLAIMS, reference)
+        elif action.status is ActionStatus.PAID and place.has(Gate.CLAIMS_NEVER_LAPSE):
+            _owe_claim(books, place, key, action, claim)
         elif _is_over(books, place, action) or _passes_on(books, place, identifier, action, claim):
             books.put(MarketClaim, key, None)
         else:
             calendar = require_calendar(books, action.terms.calendar)
             again_ms = calendar.next_settlement_ms(0, place.time_ms + 1)
             schedule(books, max(action.pay_ms, again_ms), DueKind.PAY_CLAIMS, reference)
-    return len(claims)
+    return cost + len(claims)
+
+
+def _note_past_claims(books: Books, place: BlockContext, instruction: bytes) -> int:
+    """Note the claims of one late leg on a batch of closed actions. Return the number of actions read."""
+    for key, leg in islice(books.rows(LateLeg, LateLeg.prefix(instruction)), 1):
+        batch = [each for each, _ in islice(books.rows(PastAction, PastAction.prefix(leg.asset), leg.after), _BATCH)]
+        for identifier in (each[21:53] for each in batch):
+            action = require_action(books, identifier)
+            if identifier not in leg.noted and brings_claim(action, leg.trade_day, leg.settle_day, leg.settled_ms):
+                claim = MarketClaim(leg.deliverer, leg.receiver, leg.units)
+                books.put(MarketClaim, MarketClaim.key(key[1:37], identifier), claim)
+        books.put(LateLeg, key, replace(leg, after=batch[-1]) if len(batch) == _BATCH else None)
+        if any(books.rows(LateLeg, LateLeg.prefix(instruction))):
+            schedule(books, place.time_ms, DueKind.PAY_CLAIMS, instruction)
+        return len(batch)
+    return 0
+
+
+def _owe_claim(books: Books, place: BlockContext, key: bytes, action: ActionRow, claim: MarketClaim) -> None:
+    """Turn a claim on a paid action into obligations."""
+    income = payable(action.terms, claim.units)
+    held = obligation(books, issuer_debt_id(action, claim.debtor))
+    if action.unpaid_part(income) > (0 if held is None else held.amount) and claim.rounds < _MAX_ROUNDS:
+        # The debtor may get its claim on the issuer from another trade. Without a wait, the order of the tasks would
+        # decide whether it bears the issuer's default.
+        books.put(MarketClaim, key, replace(claim, rounds=claim.rounds + 1))
+        schedule(books, place.time_ms + 1, DueKind.PAY_CLAIMS, key[1:33])
+        return
+    income -= assign_unpaid(books, place, action, claim.debtor, claim.creditor, income)
+    owe(books, place, claim.debtor, claim.creditor, action.terms.money, income, DebtCause.MARKET_CLAIM, key[37:69])
+    books.put(MarketClaim, key, None)
 
 
 def _is_over(books: Books, place: BlockContext, action: ActionRow) -> bool:

@@ -32,6 +32,7 @@ from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
@@ -47,8 +48,9 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     left: dict[tuple[bytes, bytes], int] = {}
     for item in read.scheduled(*_OPEN):
         yield from _instruction_tasks(read, item.reference, accounts, left)
-    for item in read.scheduled(DueKind.PAY_CLAIMS):
-        yield from _claim_tasks(read, item, accounts)
+    if not read.place.has(Gate.CLAIMS_NEVER_LAPSE):  # Later an unpaid claim is an obligation.
+        for item in read.scheduled(DueKind.PAY_CLAIMS):
+            yield from _claim_tasks(read, item, accounts)
     yield from limit_tasks(read, accounts)
     yield from price_tasks(read, read.scheduled(DueKind.ASSESS_PENALTIES), accounts)
     yield from debt_tasks(read, accounts)

@@ -1,0 +1,66 @@
+"""p2pledger obligations: list the open debts of a party, and the debts to it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+
+if TYPE_CHECKING:
+    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.obligations import Obligations
+
+
+@command
+def obligations(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List the open debts of a party, and the debts to it. The ledger collects them from the debtor's free units.
+
+    To end one yourself: p2pledger market pay-obligation, set-off-obligations or write-off-obligation.
+
+    \b
+    Example: p2pledger obligations broker-1
+    """
+    from decimal import Decimal
+
+    from p2pledger.primitives.names import asset_text
+
+    async def ask(client: Questions, names: Names) -> Viewed[Obligations]:
+        party = account_named_by(names, who)
+        page = await client.obligations(party)
+        found = [*page.statement.lines]
+        while page.statement.next:
+            page = await client.obligations(party, after=page.statement.next)
+            found += page.statement.lines
+        return replace(page, statement=replace(page.statement, lines=tuple(found)))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("obligations", answer)
+        return
+    lines = answer.statement.lines
+    if lines:
+        print(
+            listing(
+                lines,
+                ("since", lambda line: time_text(line.since_ms)),
+                ("debtor", lambda line: who_text(names, line.debtor)),
+                ("creditor", lambda line: who_text(names, line.creditor) + " (for a customer)" * line.is_for_customer),
+                (">amount", lambda line: f"{Decimal(line.amount):,f}"),
+                ("", lambda line: asset_text(line.asset)),
+                ("cause", lambda line: f"{line.cause.replace('_', ' ')} {line.reference.hex()[:8]}"),
+                ("obligation", lambda line: line.obligation.hex()),
+            )
+        )
+    say(f"{counted(len(lines), 'open obligation')} of {who} at height {answer.height}")

@@ -1,0 +1,89 @@
+"""The view of a party's obligations, and their entries in tasks, exposure and the cash ladder."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.feature import CashFlow, Receivable, direction
+from p2pledger.ledger.market.features.obligations.rows import Obligation, OwedBy, OwedTo, listed
+from p2pledger.ledger.market.reading.access import PAGE, Reading, optional
+from p2pledger.ledger.tables import PART_KEY_WIDTH
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.obligations import ObligationLine, Obligations
+from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import DAY_MS, day_text
+
+_MAX_TASKS: Final = 200
+"""Tasks for each side: an issuer may owe a million holders, and the view ``tasks`` has no pages."""
+
+_Entry = tuple[bytes, bytes, Obligation]
+"""The key in an index, the identifier and the obligation."""
+
+
+def owed_by(books: Books, accounts: Iterable[bytes], after: bytes = b"") -> Iterator[_Entry]:
+    """Yield the debts of these accounts, in key order."""
+    for account in sorted(accounts):
+        for key, entry in books.rows(OwedBy, OwedBy.prefix(account), after or None):
+            yield key, entry.obligation, listed(books, entry.obligation)
+
+
+def owed_to(books: Books, accounts: Iterable[bytes], after: bytes = b"") -> Iterator[_Entry]:
+    """Yield the debts to these accounts, in key order."""
+    for account in sorted(accounts):
+        for key, _ in books.rows(OwedTo, OwedTo.prefix(account), after or None):
+            yield key, key[49:], listed(books, key[49:])
+
+
+def obligations(read: Reading, fields: Fields) -> Obligations:
+    """A page of the obligations that a party owes, then of those owed to it."""
+    party, after = fields.binary("party", 32), optional(fields, "after", PART_KEY_WIDTH)
+    accounts = tuple(read.accounts_for("the obligations of", party))
+    page = list(islice(owed_by(read.books, accounts, after), PAGE))
+    lines = [_line(read, identifier, row) for _, identifier, row in page]
+    claims = list(islice(owed_to(read.books, accounts, after), PAGE - len(page)))
+    own = set(accounts)
+    lines += [_line(read, identifier, row) for _, identifier, row in claims if row.debtor not in own]
+    page += claims
+    return Obligations(accounts, tuple(lines), page[-1][0] if len(page) == PAGE else b"")
+
+
+def _line(read: Reading, identifier: bytes, row: Obligation) -> ObligationLine:
+    amount = amount_text(row.amount, read.decimals(row.asset)).replace(",", "")
+    return ObligationLine(
+        identifier, row.debtor, row.creditor, row.asset, amount, row.cause.name.lower(), row.reference, row.since_ms,
+        bool(row.customer),
+    )  # fmt: skip
+
+
+def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield a task for each debt of these accounts, and a notice for each debt to them."""
+    for what, entries in (("pay_obligation", owed_by), ("wait", owed_to)):
+        for number, (key, identifier, row) in enumerate(islice(entries(read.books, accounts), _MAX_TASKS + 1)):
+            sentence = (
+                f"{read.called(row.debtor)} owes {read.called(row.creditor)} "
+                f"{amount_text(row.amount, read.decimals(row.asset))} {asset_text(row.asset)} since "
+                f"{day_text(row.since_ms // DAY_MS)} ({row.cause.name.lower().replace('_', ' ')})"
+            )
+            if number == _MAX_TASKS:
+                sentence += "; `p2pledger obligations` lists the others"
+            yield TaskLine(what, identifier, key[1:33], row.since_ms if entries is owed_by else 0, sentence)
+
+
+def exposure(read: Reading) -> Iterator[Receivable]:
+    """Yield each obligation as overdue, if the reader may read either of its accounts."""
+    for _, row in read.books.rows(Obligation):
+        if read.scope.may_read_any((row.debtor, row.creditor)):
+            yield Receivable(row.creditor, row.debtor, row.asset, "overdue", row.amount)
+
+
+def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
+    """Yield debts as due today. An overdue claim is listed, but its payment is not counted on."""
+    for entries in (owed_by, owed_to):
+        for _, _, row in entries(read.books, accounts):
+            sign = direction(accounts, row.creditor, row.debtor)
+            yield CashFlow(row.asset, 0, sign * row.amount, "obligation", is_agreed=sign < 0)

@@ -1,0 +1,48 @@
+"""The operations that end an obligation. Rules: ``obligations/rules.py``; schemas: docs/reference/operations.md."""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Reference
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation
+
+
+@dataclass(frozen=True, slots=True)
+class PayObligation(Operation):
+    """Pays an obligation, or a part of it, from any account of the debtor's party."""
+
+    code: ClassVar[int] = 132
+    rules_version: ClassVar[int] = 5
+    source: Account
+    obligation: Reference
+    asset: AssetName
+    amount: Amount
+
+
+@dataclass(frozen=True, slots=True)
+class SetOffObligations(Operation):
+    """Reduces two mutual obligations in one asset by the smaller amount. Either side may declare it."""
+
+    code: ClassVar[int] = 133
+    rules_version: ClassVar[int] = 5
+    by: Account
+    obligation: Reference
+    against: Reference
+
+
+@dataclass(frozen=True, slots=True)
+class WriteOffObligation(Operation):
+    """Forgives an amount of an obligation. A debt to a customer of an omnibus account needs that customer too."""
+
+    code: ClassVar[int] = 134
+    rules_version: ClassVar[int] = 5
+    creditor: Account
+    obligation: Reference
+    asset: AssetName
+    amount: Amount
+    customer: Annotated[Account, OPTIONAL] = b""
+
+
+OBLIGATION_OPERATIONS: Final[tuple[type[Operation], ...]] = (PayObligation, SetOffObligations, WriteOffObligation)

@@ -1,0 +1,199 @@
+"""A debt ends only by payment, set-off or a signed write-off, and both parties see it until then."""
+
+from __future__ import annotations
+
+import pytest
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.catalogue import check_invariants
+from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.features.obligations import views
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, obligation_id, owe
+from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.responses.obligations import Obligations
+from p2pledger.primitives.responses.views import Tasks
+from p2pledger.reports.exposure import exposures
+from tests.ledger.market.authority import by_authority, release
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, World, account, founded
+from tests.ledger.market.test_servicing import announced, fund, market, run_to, told
+from tests.ledger.market.trading import TODAY, at
+
+ALICE, BOB, CAROL, DAVE = map(account, ("alice", "bob", "carol", "dave"))
+
+
+def owed(world: World, *debts: tuple[bytes, bytes, int], asset: bytes = CASH, customer: bytes = b"") -> list[bytes]:
+    """Record debts as a rule would, and return their identifiers."""
+    identifiers = []
+    with world.version.branch() as branch:
+        books = Books(branch)
+        for number, (debtor, creditor, amount) in enumerate(debts):
+            reference = number.to_bytes(32, "big")
+            owe(books, world.place, debtor, creditor, asset, amount, DebtCause.CONTRACT, reference, customer)
+            identifiers.append(obligation_id(debtor, creditor, asset, DebtCause.CONTRACT, reference))
+        books.post(branch)
+        world.version = branch.commit()
+    return identifiers
+
+
+def debts(world: World) -> list[tuple[bytes, bytes, int]]:
+    """The open obligations, each debtor's oldest first."""
+    assert check_invariants(world.version) == []
+    rows = sorted((row for _, row in world.books.rows(Obligation)), key=lambda row: row.queue_key)
+    return [(row.debtor, row.creditor, row.amount) for row in rows]
+
+
+def retry(world: World) -> None:
+    run_to(world, world.now_ms + DAY_MS // 4)
+
+
+def omnibus(world: World) -> bytes:
+    pool = world.open("alice", "pool")
+    entry = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
+    world.do(entry, "broker", "pool", "csdc")
+    return pool
+
+
+def test_debts_are_collected_in_parts_oldest_first_and_leave_no_rows() -> None:
+    world = founded()
+    owed(world, (ALICE, BOB, 30_000), (ALICE, DAVE, 30_000), (ALICE, CAROL, 7), (ALICE, ALICE, 5), (ALICE, BOB, 0))
+    retry(world)
+    assert debts(world) == [(ALICE, DAVE, 10_000), (ALICE, CAROL, 7)]
+    world.do(Issue(CASH, ALICE, 10_010), "icbc")
+    retry(world)
+    assert [world.free(name, CASH) for name in ("alice", "bob", "carol", "dave")] == [3, 80_000, 50_007, 30_000]
+    assert world.books.is_empty(Table.OBLIGATIONS)
+    assert next_due_ms(world.version) is None
+
+
+def test_a_long_queue_is_collected_within_the_budget_of_each_block() -> None:
+    world = founded(due_per_block=40)
+    owed(world, *[(ALICE, DAVE, 1)] * 100)
+    assert world.outcome(()).due.cost == 64
+    retry(world)
+    assert (world.free("dave", CASH), debts(world)) == (100, [])
+
+
+def test_a_ring_of_debts_causes_four_blocks_a_day() -> None:
+    world = founded()
+    owed(world, (ALICE, BOB, 10**9), (BOB, DAVE, 10**9), (DAVE, ALICE, 10**9))
+    times = []
+    while (due_ms := next_due_ms(world.version)) < at(TODAY + 3):
+        world.wait_until(due_ms)
+        times.append(due_ms)
+    assert len(times) < 17
+    assert [each for each in times if each >= at(TODAY + 2)] == [at(TODAY + 2, hour) for hour in (0, 6, 12, 18)]
+
+
+def test_a_freeze_stops_the_collection_of_the_units_that_it_holds() -> None:
+    world = founded()
+    freeze = by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=CASH, quantity=45_000)
+    world.do(freeze, "regulator", "court")
+    [debt] = owed(world, (ALICE, DAVE, 8_000))
+    retry(world)
+    assert debts(world) == [(ALICE, DAVE, 3_000)]
+    world.refuse("order_stops", PayObligation(ALICE, debt, CASH, 1), "alice")
+    world.do(release(freeze), "regulator", "court")
+    retry(world)
+    assert (world.free("dave", CASH), debts(world)) == (8_000, [])
+
+
+def test_the_debtor_pays_by_an_operation() -> None:
+    world = founded()
+    [debt] = owed(world, (DAVE, BOB, 500))
+    world.refuse("insufficient_free", PayObligation(DAVE, debt, CASH, 500), "dave")
+    world.refuse("unknown_obligation", PayObligation(ALICE, debt, CASH, 500), "alice")
+    world.refuse("bad_obligation", PayObligation(DAVE, debt, OTHER_CASH, 5), "dave", rule="it is owed in CNY@ICBC")
+    world.refuse("bad_obligation", PayObligation(DAVE, debt, CASH, 501), "dave")
+    world.refuse("zero_amount", PayObligation(DAVE, debt, CASH, 0), "dave")
+    world.do([Issue(CASH, DAVE, 500), PayObligation(DAVE, debt, CASH, 500)], "icbc", "dave")
+    assert (world.free("bob", CASH), debts(world), next_due_ms(world.version)) == (50_500, [], None)
+
+
+def test_either_side_sets_off_mutual_debts() -> None:
+    world = founded()
+    mine, theirs, other = owed(world, (ALICE, BOB, 70), (BOB, ALICE, U64_MAX + 71), (CAROL, ALICE, 5), asset=OTHER_CASH)
+    world.refuse("unknown_obligation", SetOffObligations(CAROL, mine, theirs), "carol")
+    world.refuse("bad_obligation", SetOffObligations(ALICE, mine, other), "alice")
+    world.refuse("bad_obligation", SetOffObligations(ALICE, mine, mine), "alice")
+    world.do(SetOffObligations(ALICE, mine, theirs), "alice")
+    assert sorted(debts(world)) == sorted([(BOB, ALICE, U64_MAX + 1), (CAROL, ALICE, 5)])
+
+
+def test_only_the_creditor_writes_off() -> None:
+    world = founded()
+    [debt] = owed(world, (DAVE, BOB, 500))
+    world.refuse("unauthorised", WriteOffObligation(BOB, debt, CASH, 500), "dave")
+    world.refuse("unknown_obligation", WriteOffObligation(DAVE, debt, CASH, 500), "dave")
+    world.do(WriteOffObligation(BOB, debt, CASH, 200), "bob")
+    assert debts(world) == [(DAVE, BOB, 300)]
+    world.do(WriteOffObligation(BOB, debt, CASH, 300), "bob")
+    assert world.books.is_empty(Table.OBLIGATIONS)
+
+
+def test_a_frozen_creditor_cannot_give_up_its_claim() -> None:
+    world = founded()
+    claim, debt = owed(world, (ALICE, BOB, 70), (BOB, ALICE, 90), asset=OTHER_CASH)
+    world.do(by_authority(power=Power.FREEZE, party=BOB, catches_later=True), "regulator", "court")
+    world.refuse("order_stops", WriteOffObligation(BOB, claim, OTHER_CASH, 70), "bob")
+    for name in ("alice", "bob"):
+        world.refuse("order_stops", SetOffObligations(account(name), debt, claim), name)
+
+
+def test_an_omnibus_account_neither_pays_with_nor_forgives_its_customers_money() -> None:
+    world = founded()
+    pool = omnibus(world)
+    world.do([Transfer(ALICE, pool, CASH, 100), Allocate(pool, b"", BOB, CASH, 60)], "alice", "broker")
+    owed(world, (pool, CAROL, 100))
+    owed(world, (DAVE, pool, 30), customer=BOB)
+    retry(world)
+    assert sorted(debts(world)) == sorted([(pool, CAROL, 60), (DAVE, pool, 30)])
+    [line] = told(world, Obligations, "obligations", DAVE, b"").lines
+    assert line.is_for_customer
+    world.refuse("bad_obligation", WriteOffObligation(pool, line.obligation, CASH, 10), "alice", "pool")
+    world.do(WriteOffObligation(pool, line.obligation, CASH, 10, BOB), "bob", "pool")
+    world.do(Issue(CASH, DAVE, 20), "icbc")
+    retry(world)
+    assert (allocated(world.books, pool, CASH, BOB), debts(world)) == (80, [(pool, CAROL, 60)])
+
+
+def test_a_debt_in_a_redeemed_bond_becomes_a_debt_of_its_redemption_money() -> None:
+    world = market()
+    owed(world, (CAROL, DAVE, 40), asset=BOND)
+    fund(world, announced(world, kind=ActionKind.REDEMPTION))
+    run_to(world, at(TODAY + 1))
+    retry(world)
+    assert (world.free("dave", CASH), debts(world)) == (600, [])
+
+
+def test_both_parties_see_a_debt_of_any_size() -> None:
+    world = founded()
+    [debt] = owed(world, (DAVE, BOB, 10**22 + 5))
+    for party, what in ((DAVE, "pay_obligation"), (BOB, "wait")):
+        [line] = told(world, Obligations, "obligations", party, b"").lines
+        assert (line.obligation, line.amount, line.units) == (debt, f"{10**20}.05", 10**22 + 5)
+        [task] = told(world, Tasks, "tasks", party).lines
+        assert (task.what, task.account) == (what, party)
+        assert task.sentence == f"dave owes bob {10**20:,}.05 CNY@ICBC since 2026-03-02 (contract)"
+    read = Reading(world.version, world.place, b"")
+    [exposure] = exposures(read)
+    assert (exposure.creditor, exposure.debtor, str(exposure.overdue)) == ("bob", "dave", f"{10**20}.05")
+    assert [(flow.amount, flow.is_agreed) for flow in views.cash_flows(read, {DAVE})] == [(-(10**22) - 5, True)]
+    assert [(flow.amount, flow.is_agreed) for flow in views.cash_flows(read, {BOB})] == [(10**22 + 5, False)]
+
+
+def test_the_view_has_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(views, "PAGE", 2)
+    world = founded()
+    identifiers = owed(world, *[(DAVE, BOB, 1)] * 3, *[(BOB, DAVE, 1)] * 3, (ALICE, BOB, 1))
+    pages = [told(world, Obligations, "obligations", DAVE, b"")]
+    while pages[-1].next:
+        pages.append(told(world, Obligations, "obligations", DAVE, pages[-1].next))
+    assert [line.obligation for page in pages for line in page.lines] == identifiers[:3] + sorted(identifiers[3:6])

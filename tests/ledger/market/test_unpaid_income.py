@@ -1,0 +1,160 @@
+"""Income reaches the entitled party, or stays owed to it: market claims, and actions that the issuer does not fund."""
+
+from __future__ import annotations
+
+import pytest
+
+from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, OpenAction
+from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.features.settlement import market_claims
+from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.parties import Allocate
+from p2pledger.primitives.responses.views import Income
+from p2pledger.reports.exposure import exposures
+from tests.ledger.market.market_world import BOND, CASH, SHARE, World, founded, in_bulk
+from tests.ledger.market.test_market_claims import claims, dividend, sold
+from tests.ledger.market.test_obligations import ALICE, BOB, CAROL, DAVE, debts, omnibus, retry
+from tests.ledger.market.test_servicing import ISSUER, announced, fund, gains, market, money_of, row_of, run_to, told
+from tests.ledger.market.trading import TODAY, at, settle
+
+
+def issuer_with(amount: int, **parameters: int) -> World:
+    world = founded(**parameters)
+    world.do(Issue(CASH, ISSUER, amount), "icbc")
+    return world
+
+
+def owed_by_issuer(world: World) -> dict[bytes, int]:
+    found = debts(world)
+    assert {debtor for debtor, _, _ in found} <= {ISSUER}
+    return {creditor: amount for _, creditor, amount in found}
+
+
+def test_a_seller_that_was_one_share_short_owes_the_whole_dividend() -> None:
+    world = market()
+    fund(world, dividend(world))
+    trade = sold(world, "alice", "bob", 1_001, SHARE)
+    run_to(world, at(TODAY + 1))
+    world.do([Transfer(CAROL, ALICE, SHARE, 1), settle(trade, "alice")], "carol", "alice")
+    before = money_of(world)
+    retry(world)
+    assert gains(world, before) == {"alice": -15_015, "bob": 15_015}
+
+
+def test_a_claim_never_lapses() -> None:
+    world = market()
+    fund(world, announced(world))
+    trade = sold(world, "dave", "carol", 100)
+    run_to(world, at(TODAY + 1))
+    world.do([Issue(BOND, DAVE, 100), settle(trade, "dave")], "issuer", "dave")
+    run_to(world, at(TODAY + 400))
+    assert debts(world) == [(DAVE, CAROL, 1_500)]
+    [line] = told(world, Income, "income", CAROL).lines
+    assert (line.amount, line.next) == (1_500, "dave owes it")
+
+
+def test_a_trade_brings_claims_on_actions_that_have_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It settles after two months. Three dividends have closed by then, and the fourth is open."""
+    monkeypatch.setattr(market_claims, "_BATCH", 2)
+    world = market()
+    sold(world, "alice", "dave", 100, SHARE, settle_day=TODAY + 60)
+    for day in (0, 1, 2, 50):
+        fund(world, dividend(world, amount=10, record_day=TODAY + day, payment_day=TODAY + day + 1), 2_000)
+    for day in (4, 40, 52):
+        run_to(world, at(TODAY + day))
+    assert len(list(world.books.rows(OpenAction))) == 1
+    run_to(world, at(TODAY + 60))
+    assert (world.free("dave", SHARE), world.free("dave", CASH), claims(world)) == (100, 400, 0)
+    assert list(world.books.rows(market_claims.LateLeg)) == []
+    run_to(world, at(TODAY + 90))
+    later = sold(world, "alice", "dave", 1, SHARE, trade_day=TODAY + 90, settle_day=TODAY + 90)
+    assert in_bulk(world, settle(later, "alice"), "alice")
+
+
+def test_a_claim_that_waited_under_version_4_is_owed_after_the_upgrade() -> None:
+    world = market(rules_version=4)
+    fund(world, announced(world))
+    trade = sold(world, "dave", "carol", 100)
+    run_to(world, at(TODAY + 1))
+    world.do([Issue(BOND, DAVE, 100), settle(trade, "dave")], "issuer", "dave")
+    run_to(world, at(TODAY + 5))
+    assert (claims(world), debts(world)) == (1, [])
+    world.rules_version = 5
+    run_to(world, at(TODAY + 50))
+    assert (claims(world), debts(world)) == (0, [(DAVE, CAROL, 1_500)])
+
+
+@pytest.mark.parametrize("first_rules", [4, 5])
+@pytest.mark.parametrize("kind", [ActionKind.INTEREST, ActionKind.REDEMPTION])
+def test_an_underfunded_action_pays_pro_rata_after_30_days(kind: ActionKind, first_rules: int) -> None:
+    """Of 300.00 the issuer pays in 100.00, and has 0.01 more."""
+    world = issuer_with(10_001, due_per_block=2, rules_version=first_rules)
+    world.do([Transfer(ALICE, CAROL, BOND, 333), Transfer(BOB, DAVE, BOND, 1)], "alice", "bob")
+    action = announced(world, kind=kind)
+    fund(world, action, 10_000)
+    before = money_of(world)
+    run_to(world, at(TODAY + 1))
+    world.rules_version = 5
+    run_to(world, at(TODAY + 30))
+    assert gains(world, before) == {}
+    overdue = exposures(Reading(world.version, world.place, b""))
+    assert {(line.debtor, line.creditor, str(line.overdue)) for line in overdue} >= {("issuer", "dave", "0.15")}
+    run_to(world, at(TODAY + 31))
+    got, rest = gains(world, before), owed_by_issuer(world)
+    assert (sum(got.values()), world.holding("issuer", CASH).total) == (10_001, 0)
+    for name, holder, units in (("alice", ALICE, 667), ("bob", BOB, 999), ("carol", CAROL, 333), ("dave", DAVE, 1)):
+        assert abs(got[name] - 10_001 * units / 2_000) < 1
+        assert got[name] + rest[holder] == 15 * units
+    world.do(Issue(CASH, ISSUER, 19_999), "icbc")
+    retry(world)
+    assert (sum(gains(world, before).values()), debts(world)) == (30_000, [])
+
+
+def test_an_action_that_is_funded_within_the_grace_period_leaves_no_task_for_its_end() -> None:
+    world = market()
+    action = announced(world)
+    run_to(world, at(TODAY + 1))
+    fund(world, action)
+    for day in (2, 25):
+        run_to(world, at(TODAY + day))
+    assert (row_of(world, action).paid, next_due_ms(world.version)) == (30_000, None)
+
+
+def test_a_wholly_unfunded_action_is_owed_in_full_also_beyond_64_bits() -> None:
+    world = founded(due_per_block=1)
+    action = announced(world, per=1, amount=U64_MAX)
+    for day in (1, 31):
+        run_to(world, at(TODAY + day))
+    assert row_of(world, action).status is ActionStatus.PAID
+    assert owed_by_issuer(world) == {ALICE: 1_000 * U64_MAX, BOB: 1_000 * U64_MAX}
+
+
+def test_the_customers_of_an_omnibus_account_get_their_part_and_the_rest_later() -> None:
+    world = issuer_with(15_000)
+    pool = omnibus(world)
+    world.do([Transfer(ALICE, pool, BOND, 500), Allocate(pool, b"", DAVE, BOND, 200)], "alice", "broker")
+    announced(world)
+    for day in (1, 31):
+        run_to(world, at(TODAY + day))
+    assert (world.books.holding(CASH, pool).free, allocated(world.books, pool, CASH, DAVE)) == (3_750, 1_500)
+    world.do(Issue(CASH, ISSUER, 15_000), "icbc")
+    retry(world)
+    assert (world.books.holding(CASH, pool).free, allocated(world.books, pool, CASH, DAVE)) == (7_500, 3_000)
+
+
+@pytest.mark.parametrize("run", range(3))
+def test_the_last_buyer_of_a_chain_bears_the_default_of_the_issuer(run: int) -> None:
+    """Each run has other identifiers, and so another order of the tasks."""
+    world = issuer_with(10_000)
+    announced(world)
+    trades = sold(world, "alice", "carol", 100), sold(world, "carol", "dave", 100)
+    before = money_of(world)
+    for day in (1, 2, 31, 32):
+        run_to(world, at(TODAY + day))
+    assert world.free("dave", BOND) == 100, trades
+    assert gains(world, before) == {"alice": 4_500, "bob": 5_000, "dave": 500}
+    assert owed_by_issuer(world) == {ALICE: 9_000, BOB: 10_000, DAVE: 1_000}
