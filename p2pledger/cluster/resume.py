@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import product
 from pathlib import Path
 from typing import Final
 
@@ -62,15 +63,16 @@ def refuse_conflict(
 
 
 def ledger_ahead_ms(stores: Iterable[Path]) -> int:
-    """How far the newest final block of these stores is ahead of the machine's time; 0 if it is not.
+    """How far the newest block of these stores is ahead of the machine's time; 0 if it is not.
 
     It is where the clocks were set ahead, by a scenario or by command. Nobody may have the stores open; one that cannot
     be read says nothing here, and its node says why when it starts.
     """
     newest_ms = 0
-    for store in stores:
+    # A block that was only notarised at the stop counts too: every later block must come after its time.
+    for store, is_final in product(stores, (True, False)):
         try:
-            data = newest_block_of(store, name="a cluster that starts")
+            data = newest_block_of(store, name="a cluster that starts", is_final=is_final)
         except P2PLedgerError:
             continue
         if data is not None:

@@ -586,9 +586,10 @@ class Store:
         yield from findings_of(self._reader)
 
 
-def newest_block_of(directory: Path, *, name: str) -> bytes | None:
+def newest_block_of(directory: Path, *, name: str, is_final: bool = True) -> bytes | None:
     """The newest final block in a directory that no node has open; None if there is none. Nothing in it changes.
 
+    Without ``is_final``, the newest of the blocks that are stored and not final yet.
     DirectoryInUse, DamagedStore, UnknownFormat or StorageFailed.
     """
     if not (directory / CHAIN_FILE).exists():
@@ -600,9 +601,9 @@ def newest_block_of(directory: Path, *, name: str) -> bytes | None:
             return None
         connection = Connection(directory, CHAIN, alone=True)
         try:
-            row = connection.row(
-                f"{BLOCKS.select}WHERE id = (SELECT block FROM {FINALS.name} ORDER BY height DESC LIMIT 1)"
-            )
+            final = f"id = (SELECT block FROM {FINALS.name} ORDER BY height DESC LIMIT 1)"
+            pending = f"id IN (SELECT id FROM {OPEN_BLOCKS.name}) ORDER BY view DESC LIMIT 1"
+            row = connection.row(f"{BLOCKS.select}WHERE {final if is_final else pending}")
             return None if row is None else _block(row).data
         finally:
             connection.close()

@@ -6,12 +6,16 @@ from pathlib import Path
 import pytest
 import trio
 
+from p2pledger import core
 from p2pledger.cluster.directory import STATE_FILE, ClusterState, NodeState
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
-from p2pledger.cluster.resume import waits_for
+from p2pledger.cluster.resume import ledger_ahead_ms, waits_for
 from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.records import BlockRecord
+from p2pledger.storage.store import Store
 from tests.cluster.test_local import trade
+from tests.ledger.small_market import header
 from tests.server.small_node import genesis_of
 
 AHEAD_MS = 5 * 3_600_000
@@ -53,6 +57,14 @@ async def test_a_cluster_whose_clocks_were_set_ahead_goes_on_from_there(tmp_path
         assert cluster.ahead_ms == state.ahead_ms, "that is no fault"
         async with cluster.connect("broker-1", "VENUE-A") as client:
             await trade(cluster, client, 4)
+
+
+def test_a_block_that_was_not_final_at_the_stop_sets_the_clocks_too(tmp_path: Path) -> None:
+    """Otherwise the validators refuse all its descendants as blocks of the future, and the cluster stands still."""
+    block = Block(header(1, time.time_ns() // 1_000_000 + AHEAD_MS, batches_root=core.merkle_root([])), ())
+    with Store.open(tmp_path, network_id=bytes(8), node_key=bytes(32), name="test", fresh=True) as store:
+        store.commit([BlockRecord(block.id, 1, 1, block.header.parent, block.encode())])
+    assert AHEAD_MS - 600_000 < ledger_ahead_ms([tmp_path]) <= AHEAD_MS
 
 
 async def test_a_restart_without_a_quorum_names_the_missing_and_the_node_gets_ready_with_them(tmp_path: Path) -> None:
