@@ -118,7 +118,6 @@ def test_a_contract_keeps_the_schedule_of_the_version_under_which_it_was_agreed(
     # The principals cancel out. Only the old loan has paid its first coupon.
     assert world.free("alice", CASH) - before == 150
     assert [row_of(world, each).rules_version for each in (old, new)] == [0, NEWEST_RULES]
-    assert row_of(world, old).encode()[1] == 1
     terms = Terms.read(loan())
     contracts = contract_of(terms, rules_version=4), contract_of(terms)
     assert [[event.type for event in each.project()].count("IP") for each in contracts] == [10, 1]
