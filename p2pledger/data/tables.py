@@ -21,7 +21,14 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, participants_of
+from p2pledger.ledger.market.features.settlement.fees import hidden_legs
+from p2pledger.ledger.market.features.settlement.rows import (
+    InstructionRow,
+    LegRow,
+    legs_of,
+    participants_of,
+    require_instruction,
+)
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import Asset, Holding, Lock, Party, Table
@@ -252,7 +259,7 @@ def _instructed(source: Source, found: Iterable[tuple[int, bytes, bytes | None]]
 
 
 def _shows_instruction(source: Source, height: int, identifier: bytes) -> bool:
-    """A trade is shown whole, with its money, to whoever takes part in it or keeps what moves in it."""
+    """A trade is shown with its price to whoever takes part in it or keeps what moves in it."""
     if source.is_whole:
         return True
     books = Books(source.index.at(height))
@@ -268,14 +275,22 @@ def _shows_instruction(source: Source, height: int, identifier: bytes) -> bool:
     return any(source.scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in legs)
 
 
+def _hidden_legs(source: Source, height: int, identifier: bytes) -> set[int]:
+    if source.scope is None:
+        return set()
+    books = Books(source.index.at(height))
+    return hidden_legs(source.scope, books, require_instruction(books, identifier), legs_of(books, identifier))
+
+
 def _legs(source: Source) -> Iterator[Row]:
     changes = source.index.rows_between(Table.LEGS, source.selection.first, source.selection.last)
     shown = (
         (height, key, LegRow.decode(data))
         for (height, identifier), legs in groupby(changes, lambda change: (change[0], change[1][:32]))
         if _shows_instruction(source, height, identifier)
+        for hidden in [_hidden_legs(source, height, identifier)]
         for _, key, data in legs
-        if data
+        if data and int.from_bytes(key[32:], "big") not in hidden
     )
     for page in pages(shown):
         owners = Owners(source, (side for _, _, leg in page for side in (leg.giver, leg.taker)))

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from p2pledger import core
+from p2pledger.ledger.market.features.settlement.fees import reveals_fees
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.node.node import Node
 from p2pledger.primitives.chain.blocks import Block
@@ -82,12 +83,14 @@ def transactions_told(query: Query, node: Node, reader: Reader) -> tuple[Callabl
 
 
 def concerns(reader: Reader, data: bytes) -> bool:
-    """Whether one has signed a transaction, or may read what some operation of it does."""
+    """Whether one has signed a transaction, or may read what some operation of it does and all fees in it."""
     if reader.reads_all:
         return True
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
     if reader.key in signed.signers or reader.may_read(signed.transaction.fee_payer):
         return True
+    if any(reveals_fees(reader, operation) for operation in signed.transaction.operations):
+        return False
     return any(
         reader.may_read_any(accounts, asset)
         for operation in signed.transaction.operations

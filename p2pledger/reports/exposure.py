@@ -23,8 +23,8 @@ class Exposure:
     """What a creditor is owed by a debtor in one asset.
 
     ``gross`` is the sum of matched unsettled ``trades``, waiting ``payments``, the principal of ``loans`` and
-    repos, and ``overdue`` payments. ``net`` takes off what is owed the other way. ``secured`` is what the debtor has
-    reserved or pledged for the creditor in this asset.
+    repos, and ``overdue`` payments and penalties. ``net`` takes off what is owed the other way. ``secured`` is what
+    the debtor has reserved or pledged for the creditor in this asset.
     """
 
     creditor: str

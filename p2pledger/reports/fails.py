@@ -8,6 +8,7 @@ from decimal import Decimal
 from typing import Final
 
 from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.features.settlement.fees import visible_legs
 from p2pledger.ledger.market.features.settlement.reasons import Standing
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, require_instruction
 from p2pledger.ledger.market.features.settlement.views import concerns
@@ -89,10 +90,11 @@ def _lines(read: Reading, key: bytes, status: str, until_ms: int) -> Iterator[Fa
     age = sum(map(calendar.is_business_day, range(row.effective_day + 1, calendar.day_of(until_ms) + 1)))
     parties = tuple(sorted({party_text(books, account) for account in standing.at_fault}))
     paid: Counter[bytes] = Counter()
-    for leg in standing.legs:
+    legs = visible_legs(read.scope, books, key, row)
+    for leg in legs:
         if require_asset(books, leg.asset).kind is AssetKind.MONEY:
             paid[leg.asset] += leg.amount
-    securities = tuple(sorted({leg.asset for leg in standing.legs} - paid.keys()))
+    securities = tuple(sorted({leg.asset for leg in legs} - paid.keys()))
     common = key, row.reference, status, row.effective_day, age, parties, standing.code(NOBODY), securities
     for money in sorted(paid) or [b""]:
         yield Fail(*common, amount_of(paid[money], read.decimals(money)) if money else None, money, standing.sentence)

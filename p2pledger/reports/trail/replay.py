@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from p2pledger import core
 from p2pledger.ledger.books import Books, Written
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow
+from p2pledger.ledger.market.features.settlement.fees import hidden_legs
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.market.reading.access import Reading
@@ -97,6 +98,10 @@ def _may_read(read: Reading, table: Table, key: bytes) -> bool:
     if read.scope.reads_all:
         return True
     if table in OF_INSTRUCTIONS and (row := read.books.row(InstructionRow, key[:32])):
+        if table is Table.LEGS:
+            hidden = hidden_legs(read.scope, read.books, row, legs_of(read.books, key[:32]))
+            if int.from_bytes(key[32:], "big") in hidden:
+                return False
         return concerns(read, key[:32], row)
     # A row that is told to whoever can name it must not be listed.
     return TABLES[table] is not Tells.NAMED and read.scope.may_read_row(table, key)

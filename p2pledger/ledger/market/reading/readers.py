@@ -13,7 +13,7 @@ fixed in the genesis: taking or leaving a seat cannot open a network.
     its owner, and its custodians up the tiers  the same
     the keeper of a register                    holdings and movements of its assets
     the issuer of an asset                      the same, for this asset
-    a participant in a trade                    that trade; a venue, the trades it instructed
+    a participant in a trade                    that trade, without others' fees; a venue, the trades it instructed
     regulators, auditors                        everything
     a validator or reader, by its node key      everything: its node holds it anyway
     a node's operator, by that node's key       everything that this node serves

@@ -16,6 +16,7 @@ from p2pledger.ledger.market.features.settlement.closures import foreseen
 from p2pledger.ledger.market.features.settlement.credit.views import limit_tasks
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Debt, Penalty
 from p2pledger.ledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, price_tasks
+from p2pledger.ledger.market.features.settlement.fees import visible_legs
 from p2pledger.ledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
 from p2pledger.ledger.market.features.settlement.reasons import Standing, moved_text
 from p2pledger.ledger.market.features.settlement.rows import (
@@ -170,13 +171,17 @@ def accounts_concerned(books: Books, key: bytes, row: InstructionRow) -> Iterato
 
 
 def exposure(read: Reading) -> Iterator[Receivable]:
-    """Yield the legs of matched, unsettled instructions. A locked leg is secured."""
+    """Yield the legs of matched, unsettled instructions, and unpaid penalties. A locked leg is secured."""
     for key, row in read.books.rows(InstructionRow):
         if row.is_open and row.is_principal and row.matched is Matched.MATCHED and concerns(read, key, row):
-            for leg in legs_of(read.books, key):
+            for leg in visible_legs(read.scope, read.books, key, row):
                 yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
                 if row.is_locked:
                     yield Receivable(leg.taker, leg.giver, leg.asset, "secured", leg.amount)
+    for _, debt in read.books.rows(Debt):
+        penalty = read.books.row(Penalty, debt.penalty)
+        if penalty is not None and read.scope.may_read_any((penalty.debtor, penalty.creditor)):
+            yield Receivable(penalty.creditor, penalty.debtor, penalty.money, "overdue", penalty.amount - penalty.paid)
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:

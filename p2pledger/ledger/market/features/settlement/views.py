@@ -10,6 +10,7 @@ from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.conditions.venues import Venue
 from p2pledger.ledger.market.features.settlement.closures import foreseen
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
+from p2pledger.ledger.market.features.settlement.fees import visible_legs
 from p2pledger.ledger.market.features.settlement.reasons import Standing
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -89,8 +90,13 @@ def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
 
 
 def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Standing) -> InstructionStatement:
-    legs = legs_of(read.books, identifier)
+    legs = visible_legs(read.scope, read.books, identifier, row)
     principal = identifier if row.is_principal else row.pair
+    participants = list(participants_of(read.books, principal))
+    # A hidden amount can be guessed from the digest, so only a reader that needs it to affirm gets it.
+    must_affirm = row.is_open and read.scope.may_read_any(
+        account for account, said in participants if not said.affirmed
+    )
     moments: tuple[tuple[str, Moment], ...] = (
         ("entry", row.entry), ("irrevocable", row.irrevocable), ("final", row.final),
     )  # fmt: skip
@@ -109,11 +115,11 @@ def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Stand
         tuple(MomentLine(name, moment.height, moment.time_ms) for name, moment in moments),
         tuple(
             ParticipantLine(account, read.name(party_of(read.books, account)), said.affirmed, said.held, said.cancels)
-            for account, said in participants_of(read.books, principal)
+            for account, said in participants
         ),
         tuple(orders),
         row.leg_count,
-        row.legs_digest,
+        row.legs_digest if len(legs) == row.legs_there or must_affirm else bytes(32),
         tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs),
     )
 

@@ -1,0 +1,60 @@
+"""Fee legs, which a closed network shows only to their two ends and to whoever instructed them.
+
+The ledger does not label legs. A *fee* is a cash leg to or from the venue that made the instruction, or to a party that
+gives nothing in it, from a party that also has a leg to another giver. So a price paid to the seller's agent is no fee.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cache, partial
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
+from p2pledger.ledger.market.reading.readers import Reader
+from p2pledger.primitives.market.instructions import AddLegs, Instruct, Leg, Origin
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.schema.forms import Operation
+
+
+def hidden_legs(scope: Reader, books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[int]:
+    """Return the numbers of the legs that a reader who may see this instruction may not see."""
+    if scope.may_read(row.by) or (row.pair and scope.may_read(row.counterparty)):
+        return set()
+    venue = row.by if row.origin is Origin.VENUE else b""
+    return _hidden(scope, books, venue, legs, is_complete=len(legs) == row.leg_count)
+
+
+def visible_legs(scope: Reader, books: Books, identifier: bytes, row: InstructionRow) -> list[LegRow]:
+    """Return an instruction's legs without the fees of others."""
+    legs = legs_of(books, identifier)
+    hidden = hidden_legs(scope, books, row, legs)
+    return [leg for index, leg in enumerate(legs) if index not in hidden]
+
+
+def reveals_fees(scope: Reader, operation: Operation) -> bool:
+    """Return whether an operation holds a fee that the reader may not see."""
+    if not isinstance(operation, Instruct | AddLegs) or scope.may_read(operation.by):
+        return False
+    if isinstance(operation, AddLegs):
+        return bool(_hidden(scope, scope.books, b"", operation.legs, is_complete=False))
+    venue = operation.by if operation.origin is Origin.VENUE else b""
+    is_complete = len(operation.legs) == operation.leg_count
+    return bool(_hidden(scope, scope.books, venue, operation.legs, is_complete=is_complete))
+
+
+def _hidden(scope: Reader, books: Books, venue: bytes, legs: Sequence[LegRow | Leg], *, is_complete: bool) -> set[int]:
+    """While legs are missing, any cash leg may turn out to be a fee."""
+    party = cache(partial(holder_of, books))
+    givers = {party(leg.giver) for leg in legs}
+    traders = {party(leg.giver) for leg in legs if party(leg.taker) in givers}
+    hidden = set()
+    for index, leg in enumerate(legs):
+        asset, giver, taker = books.asset(leg.asset), party(leg.giver), party(leg.taker)
+        if asset is None or asset.kind is not AssetKind.MONEY:
+            continue
+        is_fee = (venue and party(venue) in (giver, taker)) or (giver in traders and taker not in givers)
+        if (is_fee or not is_complete) and not scope.may_read_any((leg.giver, leg.taker), leg.asset):
+            hidden.add(index)
+    return hidden

@@ -1,0 +1,72 @@
+"""In a closed network one side of a trade does not see the other side's fee."""
+
+import pytest
+
+from p2pledger.ledger.market.features.settlement.reports import exposure
+from p2pledger.ledger.market.overview.views import view
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.readers import Reader
+from p2pledger.network.contents import concerns
+from p2pledger.primitives.market.instructions import AddLegs, AuthoriseVenue, Origin
+from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement, Settled, unpack
+from tests.ledger.market.closing import close
+from tests.ledger.market.market_world import BOND, CASH, account, founded
+from tests.ledger.market.trading import dvp, instruct, leg, settle
+from tests.ledger.small_market import key
+
+SSE = account("sse")
+LEGS = [*dvp(quantity=10, price=1_000), leg("alice", "sse", CASH, 31), leg("bob", "sse", CASH, 47)]
+
+
+def asked(world, reader, kind, name, *arguments):
+    return unpack(kind, view(world.version, world.place, key(reader).public_key, name, arguments))
+
+
+def entered(*authorising):
+    world, trade = founded(), instruct("sse", LEGS, origin=Origin.VENUE)
+    members = [AuthoriseVenue(account(name), SSE, True) for name in authorising]
+    world.do([SetVenue(account("csdc"), BOND, SSE, True), *members, trade], "csdc", "sse", *authorising)
+    close(world)
+    return world, trade
+
+
+@pytest.mark.parametrize(
+    ("reader", "amounts"),
+    [
+        ("alice", [10, 1_000, 31]),
+        ("bob", [10, 1_000, 47]),
+        ("issuer", [10, 1_000]),
+        ("icbc", [10, 1_000, 31, 47]),
+        ("sse", [10, 1_000, 31, 47]),
+    ],
+)
+def test_a_fee_is_shown_to_its_payer_its_venue_and_its_bank(reader, amounts):
+    world, trade = entered("alice", "bob")
+    found = asked(world, reader, InstructionStatement, "instruction", trade.id)
+    assert found == asked(world, reader, InstructionReasons, "instruction_reasons", trade.id).told
+    assert [each.amount for each in found.legs] == amounts
+    assert found.digest == (trade.digest if len(amounts) == 4 else bytes(32))
+    assert [each.amount for each in exposure(Reading(world.version, world.place, key(reader).public_key))] == amounts
+    scope = Reader(world.version, key(reader).public_key)
+    assert concerns(scope, world.signed(trade, "sse")) == (len(amounts) == 4)
+    assert concerns(scope, world.signed(AddLegs(trade.id, SSE, 2, tuple(LEGS[2:])), "sse")) == (len(amounts) == 4)
+    world.do(settle(trade.id, "sse"), "sse")
+    assert {each.amount for each in asked(world, reader, Settled, "settled", world.height, 0).lines} <= set(amounts)
+
+
+def test_a_side_that_must_affirm_gets_the_digest_but_not_the_fee():
+    world, trade = entered("alice")
+    found = asked(world, "bob", InstructionStatement, "instruction", trade.id)
+    assert (found.digest, [each.amount for each in found.legs]) == (trade.digest, [10, 1_000, 47])
+
+
+def test_a_commission_is_hidden_and_a_price_paid_to_an_agent_is_not():
+    world = founded()
+    commission = instruct("bob", [*dvp(), leg("bob", "broker", CASH, 9)], "alice")
+    to_agent = instruct("bob", [dvp()[0], leg("bob", "broker", CASH, 1_000)], "alice")
+    world.do([commission, to_agent], "bob")
+    close(world)
+    for each in (commission, to_agent):
+        legs = asked(world, "alice", InstructionStatement, "instruction", each.id).legs
+        assert [one.amount for one in legs] == [10, 1_000]
