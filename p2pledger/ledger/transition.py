@@ -56,6 +56,7 @@ from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.membership import require_may_sign
 from p2pledger.ledger.market.features.drafts.rules import signed_before
+from p2pledger.ledger.market.features.settlement.fails.waiting import schedule_funded
 from p2pledger.ledger.market.features.validators.elastic import count_block
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.parameters_in_force import capacity_terms, spec_in_force
@@ -229,6 +230,9 @@ def _execute(
                     at += 1
             all_codes.append(bytes(codes))
             done += columns.count
+        last = Books(branch)
+        schedule_funded(last, place)
+        last.post(branch)
         _pay_proposer(branch, header, parameters, fees + branch.fees_taken)
         count_block(parent, branch, place, sum(len(columns.data) for columns in batches), block_work)
         version = branch.commit()

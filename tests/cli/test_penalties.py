@@ -85,7 +85,6 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
 
         for name in cluster.nodes[2:]:
             await cluster.kill(name)
-        # Straight to the morning: a block that was proposed at 14:00 could still get its votes then, with its old time.
         set_clocks(at(day + 1, 8, 30))
         await trio.sleep(2)  # The two that are left try to make a block.
         assert [await final_ms(trade) for trade in locked] == [0, 0]
@@ -98,7 +97,9 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
             assert at(day + 1, 8, 30) <= await final_ms(trade) < at(day + 1, 9)
 
         await wait_for_penalty("pending")
-        set_clocks(at(day + 1, 16, 1))
+        for minute in (-60, 0, 15, 30, 45, 61):  # One jump would be another outage.
+            set_clocks(at(day + 1, 15, minute))
+            (await ledger.transfer("broker-4", "broker-2", SHARE, 1)).check()
         await wait_for_penalty("paid")
         listed = await command("penalties list broker-1")
         [row] = [line.split() for line in listed.data.splitlines() if "broker-1" in line]
@@ -106,6 +107,6 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
         assert row[4:] == ["10,000", SHARE, "500,000.00", "0.01%", "50.00", CASH, "paid"]
         assert "paid 50.00, owes 0.00" in listed.talk
         assert (await command("penalties list broker-2 --json")).values["lines"] == []
-        assert f"by the cut-off of {day_text(day + 4)}, buy them" in (await command("tasks broker-3")).data
+        assert f"by the cut-off of {day_text(day + 5)}, buy them" in (await command("tasks broker-3")).data
         assert SHARE in (await command("penalties rules X")).data
         assert "has rules for fails" in (await command("penalties rules Y")).talk

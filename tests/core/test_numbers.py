@@ -14,6 +14,7 @@ from p2pledger.ledger.market.features.netting import cycles
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow
 from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
+from p2pledger.ledger.market.features.settlement.match_index import MAX_SIMILAR
 from p2pledger.ledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
 from p2pledger.ledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
@@ -46,6 +47,7 @@ def rendered() -> str:
     limits = {
         "EXPIRY_BUSINESS_DAYS": EXPIRY_BUSINESS_DAYS,
         "MOST_COUNTERPARTS": MOST_COUNTERPARTS,
+        "MAX_SIMILAR": MAX_SIMILAR,
         "MOST_NEIGHBOURS": MOST_NEIGHBOURS,
         "SETTLEMENT_RULES": RULES_VERSION,
         "CLAIM_DAYS": ClaimDays.kind,

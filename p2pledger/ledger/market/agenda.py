@@ -29,6 +29,7 @@ from p2pledger.ledger.market.feature import Handler
 from p2pledger.ledger.market.features.corporate_actions.record_dates import detach_record_dates, end_record_dates
 from p2pledger.ledger.market.features.faults.parties import parties_of
 from p2pledger.ledger.market.features.governance import progress
+from p2pledger.ledger.market.features.settlement.agreement import schedule_reindexing
 from p2pledger.ledger.market.holdings.due import DueItem, Parked, park
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -62,6 +63,9 @@ def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -
     """Does what is due at the block's time. In bulk the core settles what is plain, and the handlers do the rest."""
     run = _Run(branch, place, in_bulk and is_compiled(branch))
     run.open_block()
+    books = Books(branch)
+    schedule_reindexing(books, place)
+    books.post(branch)
     budget = place.spec.parameters.due_per_block
     spent = 0
     while spent < budget:

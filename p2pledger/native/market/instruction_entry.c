@@ -302,26 +302,25 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
         return set_matched(dealings, calendar, &row) && p2l_instruction_write(journal, &row);
     if (row.counterparty == NULL)
         return keep_waiting(dealings, &row, "NMAT");
-    if (!p2l_statement_make(&mine, &row, legs, kinds, count))
+    if (!p2l_statement_make(&mine, &row, legs, kinds, count, dealings->rules_version))
         return 0;
-    is_found = p2l_matching_find(state, &mine, found);
+    is_found = p2l_matching_take(journal, &mine, found);
     if (is_found <= 0)
         return is_found == 0 && wait_for_counterpart(dealings, &row, &mine);
     is_selling = sells(state, row.by, legs, kinds, count);
-    return is_selling >= 0 && p2l_matching_strike_counterpart(journal, found, &mine) &&
-           join_seller(dealings, calendar, &row, is_selling, found);
+    return is_selling >= 0 && join_seller(dealings, calendar, &row, is_selling, found);
 }
 
 /* Affirming ----------------------------------------------------------------------------------------------------- */
 
 /* Takes what was said of an instruction away from where its counterpart would look. */
-static int strike(struct p2l_journal *journal, const struct p2l_instruction *row)
+static int strike(struct p2l_journal *journal, const struct p2l_instruction *row, uint64_t rules_version)
 {
     struct p2l_own_statement mine;
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
     int count = read_legs(journal->state, row->id, legs, kinds);
-    return count >= 0 && p2l_statement_make(&mine, row, legs, kinds, count) &&
+    return count >= 0 && p2l_statement_make(&mine, row, legs, kinds, count, rules_version) &&
            p2l_matching_strike(journal, row->id, &mine);
 }
 
@@ -361,7 +360,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
             p2l_instruction_reason(&row, "NMAT");
     } else {
         matches = memcmp(row.counterparty, operation->account, 32) == 0;
-        if (matches && !strike(journal, &row))
+        if (matches && !strike(journal, &row, dealings->rules_version))
             return 0;
     }
     if (matches) {

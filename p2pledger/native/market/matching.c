@@ -70,17 +70,38 @@ static uint8_t *append(uint8_t *out, struct p2l_span span)
     return out + span.size;
 }
 
-/* The digest over all mandatory fields, and that over the parties alone; `reverse`: those of the counterpart. */
+/* The digest over all mandatory fields, unless `exact` is NULL, and that over the parties alone.
+ * `reverse`: those of the counterpart. */
 static void digests_of(const struct p2l_statement *statement, int reverse, uint8_t exact[32], uint8_t parties[32])
 {
     uint8_t said[1 + P2L_STATEMENT_MAX] = {0x92}, *out = said + 1;
     out = append(out, statement->sides[reverse]);
     out = append(out, statement->sides[!reverse]);
     p2l_sha256_tagged(TAG, said, (size_t)(out - said), parties);
+    if (exact == NULL)
+        return;
     said[0] = 0x98;
     out = append(out, statement->moved);
     out = append(out, statement->days);
     p2l_sha256_tagged(TAG, said, (size_t)(out - said), exact);
+}
+
+static void reference_digest(struct p2l_span reference, uint8_t out[4])
+{
+    uint8_t digest[32] = {0};
+    if (reference.size > 0)
+        p2l_sha256_tagged(TAG, reference.data, reference.size, digest);
+    memcpy(out, digest, 4);
+}
+
+/* Over the mandatory fields other than the parties. */
+static void terms_digest(const struct p2l_statement *statement, uint8_t out[5])
+{
+    uint8_t said[1 + P2L_STATEMENT_MAX], digest[32];
+    const uint8_t *end = append(append(said + 1, statement->moved), statement->days);
+    said[0] = 0x96;
+    p2l_sha256_tagged(TAG, said, (size_t)(end - said), digest);
+    memcpy(out, digest, 5);
 }
 
 /* By giver, taker, asset and amount. */
@@ -134,7 +155,7 @@ static uint8_t *write_legs(uint8_t *out, const struct p2l_leg *legs, const uint6
 }
 
 int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruction *row, const struct p2l_leg *legs,
-                       const uint64_t *kinds, int leg_count)
+                       const uint64_t *kinds, int leg_count, uint64_t rules_version)
 {
     uint8_t *out = mine->row;
     *out++ = 0x9c;
@@ -146,7 +167,12 @@ int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruct
     mine->size = (size_t)(out - mine->row);
     if (!read_statement((struct p2l_span){mine->row, mine->size}, &mine->says))
         return 0;
-    digests_of(&mine->says, 1, mine->exact, mine->parties);
+    mine->is_ordered = rules_version >= GATE_ORDERED_MATCHING;
+    digests_of(&mine->says, 1, mine->is_ordered ? NULL : mine->exact, mine->parties);
+    if (mine->is_ordered) {
+        reference_digest(mine->says.reference, mine->reference);
+        terms_digest(&mine->says, mine->terms);
+    }
     return 1;
 }
 
@@ -179,7 +205,7 @@ static int references_agree(const struct p2l_statement *one, const struct p2l_st
     return one->reference.size == 0 || other->reference.size == 0 || same(one->reference, other->reference);
 }
 
-int p2l_matching_find(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32])
+static int find_by_digest(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32])
 {
     uint64_t best_apart = UINT64_MAX, apart;
     int best_differs = 1, is_found = 0;
@@ -234,71 +260,287 @@ static int differences(const struct p2l_statement *one, const struct p2l_stateme
     return count;
 }
 
-int p2l_matching_nearest(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32],
-                         const char **reason)
+/* The most similar instruction so far; none while `differing` is 0. */
+struct neighbour {
+    int differing;
+    uint8_t *id;
+    const char **reason;
+};
+
+/* Compares the first rows under a prefix. 0 if one cannot be read. */
+static int compare_first(const struct p2l_state *state, const uint8_t *prefix, size_t size, int rows,
+                         const struct p2l_statement *mine, struct neighbour *best)
 {
     struct p2l_cursor cursor;
     struct p2l_span key, row;
-    int least = 0;
-    p2l_cursor_open(&cursor, state, MATCHING, mine->parties, 32, NULL);
-    for (int i = 0; i < MOST_NEIGHBOURS && p2l_cursor_next(&cursor, &key, &row); i++) {
+    p2l_cursor_open(&cursor, state, MATCHING, prefix, size, NULL);
+    while (best->differing != 1 && rows-- > 0 && p2l_cursor_next(&cursor, &key, &row)) {
         struct p2l_statement other;
         const char *first = NULL;
         int count;
         if (!read_statement(row, &other))
-            return -1;
-        count = differences(&mine->says, &other, &first);
-        if (count == 0 || (least > 0 && count >= least))
+            return 0;
+        count = differences(mine, &other, &first);
+        if (count == 0 || (best->differing > 0 && count >= best->differing))
             continue;
-        least = count;
-        *reason = first;
-        memcpy(found, key.data + 32, 32);
+        best->differing = count;
+        *best->reason = first;
+        memcpy(best->id, key.data + 32, 32);
     }
-    return least > 0;
+    return 1;
 }
 
-/* Waiting ------------------------------------------------------------------------------------------------------- */
+/* The ordered index --------------------------------------------------------------------------------------------- */
 
-/* An instruction stands under both digests. */
-static void matching_keys(const uint8_t exact[32], const uint8_t parties[32], const uint8_t id[32], uint8_t keys[2][64])
+/* Where the parts of a key begin; match_index.py describes them. */
+enum { AT_PARTIES = 4, AT_REFERENCE = 14, AT_TERMS = 18, AT_CLASS = 23, AT_CASH = 24, AT_ID = 32, KEY_SIZE = 64 };
+static const uint8_t NO_REFERENCE[4] = {0}, ANY_REFERENCE[4] = {0xff, 0xff, 0xff, 0xff};
+
+static int delete_keys(struct p2l_journal *journal, uint8_t keys[2][KEY_SIZE], int count)
+{
+    return p2l_journal_delete(journal, MATCHING, keys[0]) &&
+           (count == 1 || p2l_journal_delete(journal, MATCHING, keys[1]));
+}
+
+static void begin_key(uint8_t key[KEY_SIZE], const uint8_t parties[32], const uint8_t reference[4],
+                      const uint8_t terms[5])
+{
+    memset(key, 0xff, AT_PARTIES);
+    memcpy(key + AT_PARTIES, parties, AT_REFERENCE - AT_PARTIES);
+    memcpy(key + AT_REFERENCE, reference, 4);
+    memcpy(key + AT_TERMS, terms, 5);
+}
+
+static uint64_t cash_of(const struct p2l_statement *statement)
+{
+    uint64_t sum = 0;
+    for (uint64_t i = 0; i < statement->amount_count; i++)
+        sum = sum > UINT64_MAX - statement->amounts[i] ? UINT64_MAX : sum + statement->amounts[i];
+    return sum;
+}
+
+static uint64_t cash_in(struct p2l_span key)
+{
+    uint64_t cash = 0;
+    for (int i = AT_CASH; i < AT_ID; i++)
+        cash = cash << 8 | key.data[i];
+    return cash;
+}
+
+/* Opens a cursor at the first row of a tolerance class whose cash is at least `low`. */
+static void open_from(struct p2l_cursor *cursor, const struct p2l_state *state, const uint8_t *band, uint64_t low)
+{
+    uint8_t after[KEY_SIZE];
+    memcpy(after, band, AT_CASH);
+    p2l_store64(after + AT_CASH, low - 1);
+    memset(after + AT_ID, 0xff, 32);
+    p2l_cursor_open(cursor, state, MATCHING, band, AT_CASH, low > 0 ? after : NULL);
+}
+
+/* The greatest cash from `low` to below `end`, by bisection; 0 if there is none. */
+static int greatest_cash(const struct p2l_state *state, const uint8_t *band, uint64_t low, uint64_t end,
+                         uint64_t *greatest)
+{
+    int is_found = 0;
+    for (uint64_t start = low; start < end; start = low + (end - low) / 2) {
+        struct p2l_cursor cursor;
+        struct p2l_span key, row;
+        open_from(&cursor, state, band, start);
+        if (p2l_cursor_next(&cursor, &key, &row) && cash_in(key) < end) {
+            *greatest = cash_in(key);
+            low = *greatest + 1;
+            is_found = 1;
+        } else {
+            end = start;
+        }
+    }
+    return is_found;
+}
+
+struct search {
+    const struct p2l_statement *mine;
+    uint64_t cash, reach, apart;
+    int compared, is_found, has_failed;
+    uint8_t key[KEY_SIZE]; /* of the best match */
+    struct p2l_span best_reference;
+};
+
+/* Compares one row; 0 if the search ends in this direction. */
+static int consider(struct search *search, struct p2l_span key, struct p2l_span row)
+{
+    const uint64_t cash = cash_in(key), gap = cash > search->cash ? cash - search->cash : search->cash - cash;
+    struct p2l_statement other;
+    const char *reason;
+    uint64_t apart = 0;
+    if (gap > search->reach || (search->is_found && gap >= search->apart))
+        return 0;
+    if (!read_statement(row, &other)) {
+        search->has_failed = 1;
+        return 0;
+    }
+    if (differences(search->mine, &other, &reason) == 0 && amounts_agree(search->mine, &other, &apart) &&
+        (!search->is_found || apart < search->apart)) {
+        search->is_found = 1;
+        search->apart = apart;
+        search->best_reference = other.reference;
+        memcpy(search->key, key.data, KEY_SIZE);
+    }
+    search->has_failed |= apart == UINT64_MAX;
+    return ++search->compared < MOST_COUNTERPARTS;
+}
+
+/* Searches one tolerance class: upward from the own cash, then downward. */
+static void search_class(const struct p2l_state *state, const uint8_t *band, struct search *search)
+{
+    const uint64_t widest = band[AT_CLASS] >= 64 ? UINT64_MAX : ((uint64_t)1 << band[AT_CLASS]) - 1;
+    const uint64_t each = search->mine->tolerance < widest ? search->mine->tolerance : widest;
+    const uint64_t count = search->mine->amount_count;
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    uint64_t low, end = search->cash;
+    search->reach = count > 0 && each > UINT64_MAX / count ? UINT64_MAX : each * count;
+    low = search->cash > search->reach ? search->cash - search->reach : 0;
+    open_from(&cursor, state, band, search->cash);
+    while (p2l_cursor_next(&cursor, &key, &row) && consider(search, key, row))
+        continue;
+    while (!(search->is_found && search->apart == 0) && greatest_cash(state, band, low, end, &end)) {
+        open_from(&cursor, state, band, end);
+        while (p2l_cursor_next(&cursor, &key, &row) && cash_in(key) == end)
+            if (!consider(search, key, row))
+                return;
+    }
+}
+
+static void search_group(const struct p2l_state *state, const struct p2l_own_statement *mine,
+                         const uint8_t reference[4], struct search *search)
+{
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    uint8_t band[KEY_SIZE];
+    begin_key(band, mine->parties, reference, mine->terms);
+    memset(band + AT_CASH, 0xff, KEY_SIZE - AT_CASH);
+    search->compared = 0;
+    p2l_cursor_open(&cursor, state, MATCHING, band, AT_CLASS, NULL);
+    while (!(search->is_found && search->apart == 0) && p2l_cursor_next(&cursor, &key, &row)) {
+        band[AT_CLASS] = key.data[AT_CLASS];
+        search_class(state, band, search);
+        p2l_cursor_open(&cursor, state, MATCHING, band, AT_CLASS, band);
+    }
+}
+
+static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statement *mine, uint8_t found[32])
+{
+    struct search search = {.mine = &mine->says, .cash = cash_of(&mine->says)};
+    uint8_t keys[2][KEY_SIZE];
+    int has_reference;
+    search_group(journal->state, mine, mine->reference, &search);
+    if (mine->says.reference.size == 0)
+        search_group(journal->state, mine, ANY_REFERENCE, &search);
+    else if (!search.is_found)
+        search_group(journal->state, mine, NO_REFERENCE, &search);
+    if (search.has_failed || !search.is_found)
+        return search.has_failed ? -1 : 0;
+    memcpy(found, search.key + AT_ID, 32);
+    memcpy(keys[0], search.key, KEY_SIZE);
+    memcpy(keys[1], search.key, KEY_SIZE);
+    has_reference = search.best_reference.size > 0;
+    if (has_reference && mine->says.reference.size > 0)
+        memcpy(keys[0] + AT_REFERENCE, mine->reference, 4);
+    else
+        reference_digest(search.best_reference, keys[0] + AT_REFERENCE);
+    memcpy(keys[1] + AT_REFERENCE, ANY_REFERENCE, 4);
+    return delete_keys(journal, keys, 1 + has_reference) ? 1 : -1;
+}
+
+static int nearest_ordered(const struct p2l_state *state, const struct p2l_own_statement *mine, struct neighbour *best)
+{
+    struct p2l_cursor cursor;
+    struct p2l_span first, row;
+    uint8_t key[KEY_SIZE];
+    begin_key(key, mine->parties, mine->reference, mine->terms);
+    p2l_cursor_open(&cursor, state, MATCHING, key, AT_REFERENCE, NULL);
+    if (!p2l_cursor_next(&cursor, &first, &row))
+        return 1;
+    if (mine->says.reference.size > 0 && !(compare_first(state, key, AT_CLASS, MAX_SIMILAR, &mine->says, best) &&
+                                           compare_first(state, key, AT_TERMS, MAX_SIMILAR, &mine->says, best)))
+        return 0;
+    if (best->differing > 0)
+        return 1;
+    memcpy(key + AT_REFERENCE, NO_REFERENCE, 4);
+    if (!compare_first(state, key, AT_CLASS, MAX_SIMILAR, &mine->says, best))
+        return 0;
+    memcpy(key + AT_REFERENCE, ANY_REFERENCE, 4);
+    return compare_first(state, key, AT_CLASS, MAX_SIMILAR, &mine->says, best) &&
+           compare_first(state, key, AT_REFERENCE, MOST_NEIGHBOURS, &mine->says, best);
+}
+
+/* Both layouts -------------------------------------------------------------------------------------------------- */
+
+/* Before the ordered index an instruction stands under two whole digests. */
+static void digest_keys(const uint8_t exact[32], const uint8_t parties[32], const uint8_t id[32],
+                        uint8_t keys[2][KEY_SIZE])
 {
     memcpy(keys[0], exact, 32);
     memcpy(keys[1], parties, 32);
-    memcpy(keys[0] + 32, id, 32);
-    memcpy(keys[1] + 32, id, 32);
+    memcpy(keys[0] + AT_ID, id, 32);
+    memcpy(keys[1] + AT_ID, id, 32);
 }
 
-static void own_keys(const struct p2l_own_statement *mine, const uint8_t id[32], uint8_t keys[2][64])
+/* The keys under which an instruction waits; returns their number. */
+static int own_keys(const struct p2l_own_statement *mine, const uint8_t id[32], uint8_t keys[2][KEY_SIZE])
 {
-    uint8_t exact[32], parties[32];
-    digests_of(&mine->says, 0, exact, parties);
-    matching_keys(exact, parties, id, keys);
+    uint8_t exact[32], parties[32], bits = 0;
+    digests_of(&mine->says, 0, mine->is_ordered ? NULL : exact, parties);
+    if (!mine->is_ordered) {
+        digest_keys(exact, parties, id, keys);
+        return 2;
+    }
+    for (uint64_t rest = mine->says.tolerance; rest != 0; rest >>= 1)
+        bits++;
+    begin_key(keys[0], parties, mine->reference, mine->terms);
+    keys[0][AT_CLASS] = bits;
+    p2l_store64(keys[0] + AT_CASH, cash_of(&mine->says));
+    memcpy(keys[0] + AT_ID, id, 32);
+    memcpy(keys[1], keys[0], KEY_SIZE);
+    memcpy(keys[1] + AT_REFERENCE, ANY_REFERENCE, 4);
+    return mine->says.reference.size > 0 ? 2 : 1;
+}
+
+int p2l_matching_take(struct p2l_journal *journal, const struct p2l_own_statement *mine, uint8_t found[32])
+{
+    uint8_t keys[2][KEY_SIZE];
+    int is_found;
+    if (mine->is_ordered)
+        return take_ordered(journal, mine, found);
+    is_found = find_by_digest(journal->state, mine, found);
+    if (is_found <= 0)
+        return is_found;
+    digest_keys(mine->exact, mine->parties, found, keys);
+    return delete_keys(journal, keys, 2) ? 1 : -1;
+}
+
+int p2l_matching_nearest(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32],
+                         const char **reason)
+{
+    struct neighbour best = {0, found, reason};
+    const int is_read = mine->is_ordered ? nearest_ordered(state, mine, &best)
+                                         : compare_first(state, mine->parties, 32, MOST_NEIGHBOURS, &mine->says, &best);
+    return is_read ? best.differing > 0 : -1;
 }
 
 int p2l_matching_wait(struct p2l_journal *journal, const uint8_t id[32], const struct p2l_own_statement *mine)
 {
-    uint8_t keys[2][64];
-    own_keys(mine, id, keys);
+    uint8_t keys[2][KEY_SIZE];
+    const int count = own_keys(mine, id, keys);
     return p2l_journal_put(journal, MATCHING, keys[0], mine->row, mine->size) &&
-           p2l_journal_put(journal, MATCHING, keys[1], mine->row, mine->size);
+           (count == 1 || p2l_journal_put(journal, MATCHING, keys[1], mine->row, mine->size));
 }
 
-static int strike(struct p2l_journal *journal, uint8_t keys[2][64])
-{
-    return p2l_journal_delete(journal, MATCHING, keys[0]) && p2l_journal_delete(journal, MATCHING, keys[1]);
-}
-
+/* An instruction that has not been moved into the ordered index yet is left to the rules in Python. */
 int p2l_matching_strike(struct p2l_journal *journal, const uint8_t id[32], const struct p2l_own_statement *mine)
 {
-    uint8_t keys[2][64];
-    own_keys(mine, id, keys);
-    return strike(journal, keys);
-}
-
-int p2l_matching_strike_counterpart(struct p2l_journal *journal, const uint8_t id[32],
-                                    const struct p2l_own_statement *mine)
-{
-    uint8_t keys[2][64];
-    matching_keys(mine->exact, mine->parties, id, keys);
-    return strike(journal, keys);
+    uint8_t keys[2][KEY_SIZE];
+    struct p2l_span row;
+    const int count = own_keys(mine, id, keys);
+    return p2l_state_get(journal->state, MATCHING, keys[0], &row) && delete_keys(journal, keys, count);
 }

@@ -1,4 +1,5 @@
-/* How two instructions about one trade find each other (matching.c), as in settlement/matching.py. */
+/* How two instructions about one trade find each other (matching.c), as in settlement/matching.py and
+ * settlement/match_index.py. */
 
 #ifndef P2L_MATCHING_H
 #define P2L_MATCHING_H
@@ -23,21 +24,21 @@ struct p2l_own_statement {
     struct p2l_statement says;
     uint8_t row[P2L_STATEMENT_MAX];
     size_t size;
-    uint8_t exact[32], parties[32]; /* the digests of the counterpart */
+    int is_ordered;                 /* GATE_ORDERED_MATCHING */
+    uint8_t exact[32], parties[32]; /* the digests of the counterpart; `exact` only if not is_ordered */
+    uint8_t reference[4], terms[5]; /* parts of the ordered keys, only if is_ordered */
 };
 /* `kinds`: those of the assets of the legs. 0 if the terms have another form than rows have. */
 int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruction *row, const struct p2l_leg *legs,
-                       const uint64_t *kinds, int leg_count);
+                       const uint64_t *kinds, int leg_count, uint64_t rules_version);
 
-/* The instruction that matches: 1; 0 if none does; -1 if a row cannot be read. */
-int p2l_matching_find(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32]);
+/* Removes the instruction that matches from MATCHING: 1; 0 if none does; -1 if that is left to the rules in Python. */
+int p2l_matching_take(struct p2l_journal *journal, const struct p2l_own_statement *mine, uint8_t found[32]);
 /* The waiting instruction that agrees in most fields, and the ISO name of the first one that differs. As above. */
 int p2l_matching_nearest(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32],
                          const char **reason);
-/* Puts an instruction where its counterpart will look, or takes it or the counterpart that was found away from there. */
+/* Puts an instruction where its counterpart will look, or takes it away from there. */
 int p2l_matching_wait(struct p2l_journal *journal, const uint8_t id[32], const struct p2l_own_statement *mine);
 int p2l_matching_strike(struct p2l_journal *journal, const uint8_t id[32], const struct p2l_own_statement *mine);
-int p2l_matching_strike_counterpart(struct p2l_journal *journal, const uint8_t id[32],
-                                    const struct p2l_own_statement *mine);
 
 #endif

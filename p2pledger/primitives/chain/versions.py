@@ -61,6 +61,10 @@ class Gate(Enum):
     COVER_OBEYS_HOLDER_RULES = 5, "A member's cover passes only to creditors who may hold it."
     NO_KNOCK_ON_PENALTIES = 5, "An account that is short only because a cycle removed another's trade pays no penalty."
     QUARANTINE_SPARES_COVER = 5, "A cash cycle stays open while a quarantine keeps a debtor from funding its net."
+    ORDERED_MATCHING = 5, "Instructions match among any number of similar ones, and an equal reference wins."
+    RETRY_WHEN_FUNDED = 5, "With rules for fails, a failing trade is retried when its units arrive or a hold ends."
+    NO_FAULT_NO_PENALTY = 5, "Outages, quarantines and freezes cost no penalty, and outages delay expiry and buy-in."
+    PENALTIES_NEVER_LAPSE = 5, "A penalty waits for its reference price however long that takes."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -168,7 +168,8 @@ def test_an_instruction_that_nobody_matched_has_until_after_a_closed_last_day() 
     world.wait_until(at(last, 17))
     assert state(world, entered.id).processing is Processing.ACCEPTED
     assert state(world, entered.id).expires_ms == at(last + 1, 16, 0, 0, 999)
-    world.wait_until(at(last + 1, 17))
+    world.wait_until(at(last + 1, 16, 1))
+    world.block()
     assert state(world, entered.id).processing is Processing.CANCELLED
 
 

@@ -162,9 +162,9 @@ def test_each_side_that_holds_a_trade_back_pays() -> None:
     assert set(charges(world)) == {(0, ALICE, 5_00, "paid"), (0, BOB, 2_50, "paid")}
 
 
-@pytest.mark.parametrize("cure", ["settle", "cancel", "close", "retry"])
+@pytest.mark.parametrize("cure", ["settle", "cancel", "close", "units"])
 def test_what_is_cured_by_the_cut_off_costs_nothing(cure: str) -> None:
-    world = market(retry_minutes=30 * (cure == "retry"))
+    world = market()
     trade = sold(world)
     run(world, at(TODAY, 15, 10))
     assert charges(world) == [(0, ALICE, 0, "pending")]
@@ -176,7 +176,14 @@ def test_what_is_cured_by_the_cut_off_costs_nothing(cure: str) -> None:
     world.do([Issue(SHARE, ALICE, 9_000), *operations], "issuer", "alice", "bob", "operator")
     run(world, at(TODAY, 17))
     assert charges(world) == []
-    assert (state(world, trade).final.time_ms == at(TODAY, 15, 30)) == (cure == "retry")
+    assert (0 < state(world, trade).final.time_ms < at(TODAY, 15, 11)) == (cure in ("settle", "units"))
+
+
+def test_a_failing_trade_is_retried_at_the_markets_interval() -> None:
+    world = market(retry_minutes=30)
+    trade = sold(world)
+    run(world, at(TODAY, 15, 10))
+    assert state(world, trade).due_ms == at(TODAY, 15, 30)
 
 
 @pytest.mark.parametrize("back_ms", [at(TODAY, 17), at(TODAY + 1, 7), at(TODAY + 1, 9)])
@@ -207,7 +214,7 @@ def test_nobody_pays_for_a_freeze_or_for_a_trade_that_he_never_affirmed() -> Non
     assert charges(world) == []
 
 
-def test_a_penalty_waits_for_the_price_of_its_day_and_lapses_without_one() -> None:
+def test_a_penalty_waits_for_the_price_of_its_day_however_long() -> None:
     world = market(greatest_age=0)
     trade = sold(world)
     run(world, at(TODAY + 2, 17))
@@ -215,7 +222,10 @@ def test_a_penalty_waits_for_the_price_of_its_day_and_lapses_without_one() -> No
     assert asset_text(SHARE) in tasks(world, SSE)["publish_value"].sentence
     world.do([price("60", TODAY + 1), Cancel(trade, ALICE), Cancel(trade, BOB)], "sse", "alice", "bob")
     run(world, at(TODAY + 40))
-    assert [each[2:] for each in charges(world)] == [(50_00, "paid"), (60_00, "paid"), (0, "lapsed")]
+    assert [each[2:] for each in charges(world)] == [(50_00, "paid"), (60_00, "paid"), (0, "unpriced")]
+    world.do(price("70", TODAY + 2), "sse")
+    run(world, at(TODAY + 43))
+    assert charges(world)[2][2:] == (70_00, "paid")
     assert next_due_ms(world.version) is None
 
 
@@ -308,6 +318,7 @@ def test_the_ledger_settles_what_is_there_and_only_the_rest_is_late() -> None:
     world.do([Issue(SHARE, ALICE, 400), SettlePart(trade, BOB, SHARE, 400)], "issuer", "bob")
     why = told(world, InstructionReasons, "instruction_reasons", trade).why
     assert why == f"alice lacks 1,600 {asset_text(SHARE)}; 1,400 of 3,000 settled earlier in 2 parts"
+    run(world, at(TODAY, 17))
     world.do(Issue(SHARE, ALICE, 1_600), "issuer")
     run(world, at(TODAY + 3))
     assert charges(world) == [(0, ALICE, 8_00, "paid")]

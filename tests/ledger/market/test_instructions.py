@@ -192,6 +192,7 @@ def test_an_upload_that_is_not_finished_is_rejected_when_it_expires() -> None:
     world.wait_until(state(world, entered.id).expires_ms)
     assert state(world, entered.id).processing is Processing.PENDING
     world.wait_until(state(world, entered.id).expires_ms + 1)
+    world.block()  # It shows that there was no outage.
     row = state(world, entered.id)
     assert (row.processing, row.reason) == (Processing.REJECTED, IsoReason.LATE)
     assert queue(world) == []
@@ -460,6 +461,7 @@ def test_what_nobody_matches_is_cancelled_by_the_system() -> None:
     world.wait_until(expires_ms)
     assert state(world, entered.id).processing is Processing.ACCEPTED
     world.wait_until(expires_ms + 1)
+    world.block()  # It shows that there was no outage.
     row = state(world, entered.id)
     assert (row.processing, row.reason, row.rule) == (Processing.CANCELLED, IsoReason.CANS, "not matched in time")
     assert world.version.scan(Table.MATCHING) == []

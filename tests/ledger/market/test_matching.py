@@ -22,8 +22,8 @@ from tests.ledger.market.trading import TODAY, affirm, calendar, dvp, instruct, 
 
 
 def waiting(world: World) -> int:
-    """Rows of MATCHING: two for every instruction that waits."""
-    return len(world.version.scan(Table.MATCHING, limit=100))
+    """The number of instructions in MATCHING."""
+    return len({key[32:] for key, _ in world.version.scan(Table.MATCHING, limit=100)})
 
 
 def entered(world: World, sold: Instruct, bought: Instruct) -> tuple[Matched, IsoReason, IsoReason]:
@@ -40,7 +40,7 @@ def test_two_instructions_about_one_trade_find_each_other() -> None:
     sold, bought = instruct("alice", dvp(), "bob"), instruct("bob", dvp()[::-1], "alice")
     world.do(sold, "alice")
     assert (state(world, sold.id).matched, state(world, sold.id).reason) == (Matched.UNMATCHED, IsoReason.CMIS)
-    assert waiting(world) == 2
+    assert waiting(world) == 1
     world.do(bought, "bob")
     mine, theirs = state(world, sold.id), state(world, bought.id)
     assert mine.matched is theirs.matched is Matched.MATCHED
@@ -70,7 +70,7 @@ def test_each_field_that_differs_is_told_to_both_sides(what: str) -> None:
     bought, reason = DIFFERENCES[what]
     sold = instruct("alice", dvp(), "bob", tolerance=2, reference="TRADE 1")
     assert entered(world, sold, bought) == (Matched.UNMATCHED, reason, reason)
-    assert waiting(world) == 4
+    assert waiting(world) == 2
 
 
 def test_every_field_of_the_table_has_its_difference() -> None:
@@ -118,9 +118,9 @@ def test_without_cash_the_one_that_came_first_stands() -> None:
     assert not state(world, second.id).is_principal
 
 
-def test_of_several_counterparts_the_nearest_cash_wins_then_the_reference() -> None:
+def test_of_several_counterparts_the_one_with_the_same_reference_wins() -> None:
     world = founded()
-    prices = (1_004, 1_001, 998, 1_001)
+    prices = (1_004, 1_001, 1_000, 1_003)
     bought = [
         instruct("bob", dvp(price=price), "alice", tolerance=5, reference=reference)
         for price, reference in zip(prices, ("", "", "", "R"), strict=True)

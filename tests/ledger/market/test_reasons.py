@@ -38,6 +38,7 @@ from tests.ledger.market.market_world import (
     founded,
     with_money,
 )
+from tests.ledger.market.test_fails import run
 from tests.ledger.market.test_mirrors import mirrored
 from tests.ledger.market.test_views import seen
 from tests.ledger.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, lock, matched, settle
@@ -184,8 +185,7 @@ def test_what_the_ledger_ended_by_itself_says_why(world: World) -> None:
     part = instruct("alice", dvp()[:1], "bob", leg_count=2)
     alone, short = instruct("alice", dvp(), "bob"), matched(world, dvp(quantity=5_000))
     entered(world, part, alone)
-    for _ in range(30):
-        world.wait_until(world.now_ms + DAY_MS)
+    run(world, world.now_ms + 30 * DAY_MS)
     assert reasons(world, part.id).why == "only 1 of its 2 legs came in time"
     assert reasons(world, alone.id).why == "the ledger cancelled it: not matched in time"
     told = reasons(world, short)

@@ -554,8 +554,8 @@ def test_after_twenty_business_days_it_is_cancelled() -> None:
     assert expires_ms == at(TODAY + 29, 16, 0, 0, 999)  # four weeks and a holiday
     tries = 0
     while state(world, identifier).is_open:
+        tries += queue(world)[0].kind is not DueKind.WATCH_CUT_OFF
         world.wait_until(queue(world)[0].time_ms)
-        tries += 1
     assert tries == 22  # its own day, 20 more, and the one on which it ends
     row = state(world, identifier)
     assert (row.processing, row.reason, row.rule) == (
@@ -604,9 +604,9 @@ def test_a_jump_over_many_due_times_does_all_of_it_in_order() -> None:
     assert {state(world, each).final.height for each in identifiers} == {world.height}
 
 
-def test_a_jump_over_a_year_leaves_nothing_in_the_queue() -> None:
+def test_under_version_4_a_jump_over_a_year_leaves_nothing_in_the_queue() -> None:
     """What is locked settles; what is not has run out."""
-    world = founded()
+    world = founded(rules_version=4)
     locked, agreed = matched(world, settle_day=TODAY + 1), matched(world, settle_day=TODAY + 1)
     alone = instruct("alice", dvp(), "bob", settle_day=TODAY + 1)
     world.do(alone, "alice")

@@ -19,6 +19,7 @@ import pytest
 
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.ledger.market.features.offers.rules import OfferRow
+from p2pledger.ledger.market.features.settlement.match_index import keys_of
 from p2pledger.ledger.market.features.settlement.matching import Statement
 from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
@@ -240,11 +241,13 @@ def look_through(world: World) -> None:
     queue = {}
     for key, _ in world.version.scan(Table.DUE, limit=10_000):
         item = DueItem.of(key)
+        if item.kind is DueKind.WATCH_CUT_OFF:
+            continue
         assert item.reference not in queue, "one item for each object"
         queue[item.reference] = item
     settling: Counter[tuple[bytes, bytes, bytes]] = Counter()
     waiting = {key[32:] for key, _ in books.rows(Statement)}
-    assert len(list(books.rows(Statement))) == 2 * len(waiting)
+    assert all(key in keys_of(key[32:], row) for key, row in books.rows(Statement))
 
     for identifier, row in books.rows(InstructionRow):
         said = [said for _, said in participants_of(books, identifier)]

@@ -54,6 +54,9 @@ class DueKind(IntEnum):
     COLLECT_DEBTS = 34
     RESUME_ACTIONS = 35
     REVIEW_GUARANTEE = 41
+    RETRY_FUNDED = 43
+    WATCH_CUT_OFF = 44
+    REINDEX_UNMATCHED = 45
 
 
 @dataclass(frozen=True, slots=True)

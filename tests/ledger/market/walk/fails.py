@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
+from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
 from p2pledger.ledger.market.features.settlement.rows import Settlement, legs_of
 from p2pledger.primitives.market import fails
 from p2pledger.primitives.market.buckets import Bucket
@@ -57,13 +58,17 @@ def draw(room: Room, kind: type[Operation]) -> list[Operation]:
 
 
 def _market(room: Room, asset: bytes) -> list[Operation]:
-    """One that is always open and settles within a minute, so that a trade in it soon fails."""
+    """One that settles within a minute, so that a trade in it soon fails.
+
+    Long pauses of the walk are outages, so penalties are charged only where the cut-off follows soon.
+    """
     minute = (room.now_ms % DAY_MS // 60_000 + 1) % 1_440
     rules = fails.SetFailRules(
         account("operator"), MARKET, CASH, (account("sse"),), fails.EU_2017_389, (), read_rate("3%"),
         room.pick((0, 400)), retry_minutes=room.pick((0, 0, 60, 1)),
     )  # fmt: skip
-    made: list[Operation] = [calendar(MARKET, weekend=(), opening=0, settlement=minute, cut_off=1_440), rules]
+    cut_off = room.pick((minute + 1, 1_440))
+    made: list[Operation] = [calendar(MARKET, weekend=(), opening=0, settlement=minute, cut_off=cut_off), rules]
     return [*made, PublishValue(account("sse"), asset_text(asset), room.today, "50")] if room.one_in(2) else made
 
 
@@ -78,6 +83,11 @@ def new_parts(before: Books, after: Books) -> list[bytes]:
             assert sum(leg.amount for leg in now) == sum(leg.amount for leg in legs)
         found += parts
     return found
+
+
+def retried(before: Books, after: Books) -> set[bytes]:
+    """The trades that waited for units and were taken off their list in a block."""
+    return {row.instruction for key, row in before.rows(Waiting) if after.row(Waiting, key) is None}
 
 
 def penalties_paid(before: Books, after: Books, ways: Ways) -> None:

@@ -177,6 +177,8 @@ class _Walked:
         obligations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         for part in fails.new_parts(self.before, self.after):
             self._settlement(part)
+        for trade in fails.retried(self.before, self.after):
+            self._settlement(trade)
         fails.penalties_paid(self.before, self.after, self.found)
         for item in due:
             match item.kind:

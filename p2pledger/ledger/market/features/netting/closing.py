@@ -37,6 +37,7 @@ from p2pledger.ledger.market.features.netting.guarantees import renewed
 from p2pledger.ledger.market.features.netting.novation import Trade
 from p2pledger.ledger.market.features.netting.removal import remove, restore
 from p2pledger.ledger.market.features.settlement.closures import is_postponed, moved_on
+from p2pledger.ledger.market.features.settlement.fails.outages import note_delay
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.ledger.market.features.settlement.rows import NEVER, InstructionRow, Moment, legs_of, require_instruction
 from p2pledger.ledger.market.features.settlement.settling import LegRefused, fail_after_part, mark_settled, settle_due
@@ -246,6 +247,7 @@ def _confirm(cycle: Cycle) -> None:
         withdraw_promises(books, entry.legs)
         if entry.is_removed:
             row = replace(renewed(books, place, cycle.market, Trade(identifier, row, entry.legs)), due_kind=0, due_ms=0)
+            note_delay(books, place, row.calendar, cycle.row.due_ms)
             cycle.cost += fail_after_part(books, place, identifier, row, _refusal(cycle, entry))
             _drop_penalties(cycle, identifier, entry.excused)
         else:

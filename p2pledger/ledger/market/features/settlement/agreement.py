@@ -30,11 +30,13 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
+from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
 from p2pledger.ledger.market.conditions.venues import require_on
-from p2pledger.ledger.market.features.settlement import matching
+from p2pledger.ledger.market.features.settlement import match_index, matching
 from p2pledger.ledger.market.features.settlement.closures import has_more_time, moved_on
 from p2pledger.ledger.market.features.settlement.credit.usage import free_credit, use_commitments, use_limits
+from p2pledger.ledger.market.features.settlement.fails.outages import extended, note_delay
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -55,7 +57,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     waiting_reason,
     with_due,
 )
-from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset, shortened
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -155,12 +157,16 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
         match_if_all_agree(books, place, identifier, row)
         return
     statement = statement_of(books, identifier, row)
-    found = matching.find(books, statement)
+    is_ordered = place.has(Gate.ORDERED_MATCHING)
+    if is_ordered:
+        found = match_index.take_counterpart(books, statement)
+    elif (found := matching.find(books, statement)) is not None:
+        matching.strike_counterpart(books, found, statement)
     if found is not None:
-        _join(books, place, identifier, row, found, statement)
+        _join(books, place, identifier, row, found)
         return
-    matching.wait(books, identifier, statement)
-    reason, neighbour = IsoReason.CMIS, matching.nearest(books, statement)
+    (match_index.add if is_ordered else matching.wait)(books, identifier, statement)
+    reason, neighbour = IsoReason.CMIS, (match_index.nearest if is_ordered else matching.nearest)(books, statement)
     if neighbour is not None:
         other, text = neighbour
         reason = IsoReason(text)
@@ -175,6 +181,41 @@ def names_defaulter(books: Books, place: BlockContext, identifier: bytes, row: I
         return False
     accounts = {account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)}
     return any(has_defaulted(books, market, account) for account in sorted(accounts))
+
+
+def stop_waiting(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Remove an unmatched instruction from MATCHING, whichever rules version put it there."""
+    statement = statement_of(books, identifier, row)
+    matching.strike(books, identifier, statement)
+    match_index.remove(books, identifier, statement)
+
+
+def schedule_reindexing(books: Books, place: BlockContext) -> None:
+    """Schedule ``reindex_unmatched`` ahead of other tasks while rows of an earlier rules version are in MATCHING."""
+    if place.has(Gate.ORDERED_MATCHING) and match_index.first_unindexed(books) is not None:
+        schedule(books, 0, DueKind.REINDEX_UNMATCHED, bytes(32))
+
+
+def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: matches one instruction that waited at the upgrade, or moves it into the ordered index."""
+    if (first := match_index.first_unindexed(books)) is None:
+        return 1
+    identifier, statement = first[0][32:], first[1]
+    row = require_instruction(books, identifier)
+    matching.strike(books, identifier, statement)
+    mark = books.mark()
+    try:
+        require_unexpelled(books, [row.by, row.counterparty])
+        is_barred = names_defaulter(books, place, identifier, row)
+        if (found := None if is_barred else match_index.take_counterpart(books, statement)) is not None:
+            _join(books, place, identifier, row, found)
+    except Refused:
+        books.back_to(mark)
+        found = None
+    if found is None:
+        match_index.add(books, identifier, statement)
+    schedule_reindexing(books, place)
+    return row.leg_count
 
 
 def _without_authority(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
@@ -224,17 +265,9 @@ def match_if_all_agree(books: Books, place: BlockContext, identifier: bytes, row
         put_instruction(books, identifier, replace(row, reason=IsoReason.NMAT))
 
 
-def _join(
-    books: Books,
-    place: BlockContext,
-    identifier: bytes,
-    row: InstructionRow,
-    other: bytes,
-    statement: matching.Statement,
-) -> None:
+def _join(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
     """Two instructions match: one becomes the principal, the other follows."""
     other_row = require_instruction(books, other)
-    matching.strike_counterpart(books, other, statement)
     legs, other_legs = legs_of(books, identifier), legs_of(books, other)
     mine_counts = _sells(books, row.by, legs) and not _sells(books, other_row.by, other_legs)
     if mine_counts:
@@ -285,7 +318,7 @@ def close(
     """Ends an instruction that holds no units: it leaves the queue, and is no longer looked for."""
     free_credit(books, identifier, row)
     if row.processing is Processing.ACCEPTED and row.matched is Matched.UNMATCHED and row.counterparty:
-        matching.strike(books, identifier, statement_of(books, identifier, row))
+        stop_waiting(books, identifier, row)
     row = with_due(books, identifier, row, None, 0)
     put_instruction(books, identifier, replace(row, processing=processing, reason=reason, rule=shortened(rule)))
 
@@ -295,6 +328,14 @@ def expire_instruction(books: Books, place: BlockContext, reference: bytes) -> i
     row = books.row(InstructionRow, reference)
     if row is None or not row.is_open or row.matched is Matched.MATCHED or has_more_time(books, place, reference, row):
         return 1
+    if place.has(Gate.NO_FAULT_NO_PENALTY):
+        note_delay(books, place, row.calendar, row.expires_ms)
+        later = extended(books, row)
+        # This block may have been proposed during an outage. Only the time of the next one shows that.
+        if later.expires_ms >= place.time_ms or row.due_ms == row.expires_ms + 1:
+            due_ms = max(later.expires_ms, place.time_ms) + 1
+            put_instruction(books, reference, with_due(books, reference, later, DueKind.INSTRUCTION_EXPIRY, due_ms))
+            return 1
     if row.processing is Processing.PENDING:
         close(books, reference, row, Processing.REJECTED, IsoReason.LATE)
     else:

@@ -12,7 +12,7 @@ from p2pledger.ledger.market.feature import (
     View,
 )
 from p2pledger.ledger.market.features.settlement import instruction_rules, reports, settling, views
-from p2pledger.ledger.market.features.settlement.agreement import expire_instruction
+from p2pledger.ledger.market.features.settlement.agreement import expire_instruction, reindex_unmatched
 from p2pledger.ledger.market.features.settlement.credit import rules as credit_rules
 from p2pledger.ledger.market.features.settlement.credit import views as credit_views
 from p2pledger.ledger.market.features.settlement.credit.commitments import (
@@ -25,10 +25,13 @@ from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.ledger.market.features.settlement.fails import rules as fail_rules
 from p2pledger.ledger.market.features.settlement.fails import views as fail_views
 from p2pledger.ledger.market.features.settlement.fails.collection import collect_penalties
+from p2pledger.ledger.market.features.settlement.fails.outages import Outages, Watch, watch_cut_off
 from p2pledger.ledger.market.features.settlement.fails.parts import PartialConsent, Pieces
 from p2pledger.ledger.market.features.settlement.fails.penalties import assess_penalties
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty
+from p2pledger.ledger.market.features.settlement.fails.retries import retry_funded
 from p2pledger.ledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow
+from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
 from p2pledger.ledger.market.features.settlement.invariants import check_settlement
 from p2pledger.ledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
 from p2pledger.ledger.market.features.settlement.matching import Statement
@@ -56,7 +59,7 @@ SETTLEMENT: Final = Feature(
     rows=(
         *(InstructionRow, LegRow, AffirmationRow, Statement, MarketClaim, LateLeg),
         *(LimitRow, CommitmentRow, Position, UseRow),
-        *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt),
+        *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
     ),
     rules={**instruction_rules.RULES, **settling.RULES, **fail_rules.RULES, **credit_rules.RULES},
     # SETTLE and RECYCLE belong to netting, which passes instructions of gross markets on to ``settling.settle_due``.
@@ -66,6 +69,9 @@ SETTLEMENT: Final = Feature(
         DueKind.RETURN_COMMITTED: return_due,
         DueKind.ASSESS_PENALTIES: assess_penalties,
         DueKind.COLLECT_PENALTIES: collect_penalties,
+        DueKind.RETRY_FUNDED: retry_funded,
+        DueKind.WATCH_CUT_OFF: watch_cut_off,
+        DueKind.REINDEX_UNMATCHED: reindex_unmatched,
     },
     views=(
         View("instruction", views.instruction, _INSTRUCTION, Tells.OWN),

@@ -14,18 +14,18 @@ from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import has_role, same_party
-from p2pledger.ledger.market.features.settlement import matching
 from p2pledger.ledger.market.features.settlement.agreement import (
     IN_DEFAULT,
     close,
     match_if_all_agree,
     match_instruction,
     names_defaulter,
-    statement_of,
+    stop_waiting,
     take_legs,
     with_participant,
 )
 from p2pledger.ledger.market.features.settlement.credit.usage import use_limits
+from p2pledger.ledger.market.features.settlement.fails.waiting import retry_released
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -190,7 +190,7 @@ class AffirmRule:
         elif not row.counterparty:
             match_if_all_agree(books, place, identifier, row)
         elif operation.account == row.counterparty:
-            matching.strike(books, identifier, statement_of(books, identifier, row))
+            stop_waiting(books, identifier, row)
             match_instruction(books, place, identifier, row)
         else:
             put_instruction(books, identifier, row)
@@ -222,6 +222,8 @@ class SetHoldRule:
         if row.reason in (IsoReason.FUTU, IsoReason.CYCL, IsoReason.PREA):
             row = replace(row, reason=waiting_reason(require_calendar(books, row.calendar), row, place.time_ms))
         put_instruction(books, identifier, row)
+        if not operation.on and row.settlement is Settlement.FAILING:
+            retry_released(books, place, identifier, row)
 
 
 class CancelRule:

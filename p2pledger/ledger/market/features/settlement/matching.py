@@ -1,8 +1,6 @@
 """Matching: pairs the two instructions for the same trade.
 
-Each side instructs the terms as it understands them, and the fields below are compared. An unmatched instruction is
-indexed under two digests. One covers all fields that must be equal, and finds the counterpart at once. The other covers
-only the two parties, and finds near matches, so that both sides learn which field differs.
+Each side instructs the terms as it understands them, and the fields below are compared.
 
     field         kind         mismatch    compares
     parties       mandatory    CMIS        by and counterparty, reversed
@@ -16,8 +14,12 @@ only the two parties, and finds near matches, so that both sides learn which fie
                                            tolerances; the seller's amount prevails
     reference     optional     NMAT        only if both sides give one
 
-Legs are compared as sorted lists, so their order is irrelevant. Among several candidates the nearest cash amount wins,
-then an identical reference, then the smaller identifier.
+Legs are compared as sorted lists, so their order is irrelevant.
+
+``match_index.py`` finds the counterpart. The functions here do so before ``Gate.ORDERED_MATCHING``, when an unmatched
+instruction is indexed under two digests. One covers the mandatory fields; of its first 256 rows the nearest cash amount
+wins, then an identical reference, then the smaller identifier. The other covers only the parties, and finds near
+matches, so that both sides learn which field differs.
 
 The core compares the same rows in the same way (``native/market/matching.c``): keep both in sync.
 """

@@ -22,9 +22,11 @@ from types import MappingProxyType
 from typing import Final
 
 from p2pledger.ledger.market.conditions.parties import same_party
+from p2pledger.ledger.market.features.settlement import match_index
 from p2pledger.ledger.market.features.settlement.agreement import statement_of
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces, trade_of
+from p2pledger.ledger.market.features.settlement.fees import visible_legs
 from p2pledger.ledger.market.features.settlement.matching import MATCHING_FIELDS, nearest
 from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
@@ -233,7 +235,7 @@ class Standing:
         if not row.counterparty:
             return _Reason("OTHR", self._unaffirmed())
         mine = statement_of(books, self._identifier, row)
-        found = nearest(books, mine)
+        found = match_index.nearest(books, mine) or nearest(books, mine)
         if found is None:
             return _Reason("CMIS", f"{self._read.called(row.counterparty)} has neither affirmed it nor instructed it")
         other = books.row(InstructionRow, found[0])
@@ -257,12 +259,17 @@ class Standing:
             most = min(row.tolerance, other.tolerance) if field == "amounts" else 0
             for one, two in zip(ours, others, strict=True):
                 if abs(one.amount - two.amount) > most:
+                    if not (self._is_visible(mine, row, one) and self._is_visible(theirs, other, two)):
+                        return ""
                     decimals = self._read.decimals(one.asset)
                     return _against(amount_text(one.amount, decimals), amount_text(two.amount, decimals))
         one_text, other_text = _assets_text(ours), _assets_text(others)
         if one_text == other_text:
             return f": {one_text} goes from or to somebody else"
         return _against(one_text, other_text)
+
+    def _is_visible(self, identifier: bytes, row: InstructionRow, leg: LegRow) -> bool:
+        return leg in visible_legs(self._read.scope, self._read.books, identifier, row)
 
     def _of_kind(self, identifier: bytes, kind: AssetKind) -> list[LegRow]:
         """The legs in securities or in money, in the order in which they are compared."""

@@ -17,7 +17,7 @@ of its settlement date. If it cannot settle, it is *failing*, with a reason. It 
 each business day for 20 business days, then cancelled. A locked instruction that an order stops stays *pending* and is
 retried every business day until it settles; if an order seized its reserved units, the rest is returned. A quarantine
 may hold it likewise. If a side is short and all consent, the ledger settles the largest possible part. See ``fails/``
-for parts and penalties.
+for parts, penalties, retries within the day and outages.
 
 The core settles unlocked instructions that pass validation, on the same rows (``native/market/settlement.c``): keep
 both in sync.
@@ -43,9 +43,11 @@ from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.features.settlement.agreement import close
 from p2pledger.ledger.market.features.settlement.closures import is_postponed, moved_on
 from p2pledger.ledger.market.features.settlement.credit.usage import draw_commitments, free_credit
+from p2pledger.ledger.market.features.settlement.fails.outages import extended, note_delay, start_watch
 from p2pledger.ledger.market.features.settlement.fails.parts import Trade, cut_off_part, greatest_part, trade_of
 from p2pledger.ledger.market.features.settlement.fails.penalties import note_fail, note_part
-from p2pledger.ledger.market.features.settlement.fails.settings import next_attempt_ms
+from p2pledger.ledger.market.features.settlement.fails.settings import next_attempt_ms, open_day
+from p2pledger.ledger.market.features.settlement.fails.waiting import wait_for_units
 from p2pledger.ledger.market.features.settlement.market_claims import note_claims
 from p2pledger.ledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
@@ -75,6 +77,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset, shortened
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Affirm, Instruct, LockInstruction, Origin, Settle
 from p2pledger.primitives.market.parties import Role
@@ -375,6 +378,10 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
         return 1
     row = moved_on(books, row)
     refusal = _attempt(books, place, reference, row)
+    if refusal is not None:  # Only then, because the core settles without noting delays.
+        note_delay(books, place, row.calendar, row.due_ms)
+        if row.expires_ms < place.time_ms <= (later := extended(books, row)).expires_ms:
+            row, refusal = later, _attempt(books, place, reference, later)
     if refusal is None:
         return row.leg_count
     return row.leg_count + fail_after_part(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
@@ -430,6 +437,7 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
     never refuses.
     """
     reason, rule = _iso_reason(refusal), shortened(refusal.rule)
+    row, calendar = extended(books, row), require_calendar(books, row.calendar)
     if row.is_locked:
         if not _is_whole(books, identifier):
             _give_back(books, place, identifier)
@@ -442,8 +450,12 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
         return
     elif refusal.reason is not Reason.TOO_EARLY:
         row = replace(row, settlement=Settlement.FAILING)
-        note_fail(books, place, identifier, row, _short_at(refusal))
-    calendar = require_calendar(books, row.calendar)
+        short_leg, day = _short_at(refusal), open_day(calendar, place.time_ms)
+        note_fail(books, place, identifier, row, short_leg)
+        if short_leg is not None:
+            wait_for_units(books, place, identifier, row, short_leg)
+        if place.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
+            start_watch(books, place, calendar, day)
     again_ms = next_attempt_ms(books, calendar, row.effective_day, place.time_ms)
     row = with_due(books, identifier, row, DueKind.RECYCLE, again_ms)
     put_instruction(books, identifier, replace(row, reason=reason, rule=rule))

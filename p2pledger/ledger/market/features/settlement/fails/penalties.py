@@ -1,9 +1,10 @@
 """Penalties: quantity x reference price x daily rate, for each business day on which one side made a trade fail.
 
     pending    settlement was attempted between opening and cut-off, and a side was short or on hold
-    dropped    the trade was settled, locked or cancelled by the cut-off, or the market closed the day
-    unpriced   no fresh reference price exists; rechecked after each cut-off, for 20 business days
-    lapsed     no price arrived
+    late       the cut-off has passed; the next block shows whether the network was running (``outages.py``)
+    dropped    the trade was settled, locked or cancelled by the cut-off, or could not have settled that day
+    unpriced   no fresh reference price exists; rechecked after each cut-off
+    lapsed     before ``Gate.PENALTIES_NEVER_LAPSE``: no price arrived within 20 business days
     charged    the amount is final, rounded half up. ``collection.py`` moves the money
 
 Only a settlement attempt starts a penalty, so a day without a timely block costs nothing and needs no declared outage.
@@ -18,12 +19,14 @@ from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.ledger.market.conditions.orders import EVERYTHING, OrderRow, rows_over
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.published import Published
 from p2pledger.ledger.market.conditions.valuation import Valuation
 from p2pledger.ledger.market.features.settlement.fails.collection import after_cut_off_ms, note_debt
+from p2pledger.ledger.market.features.settlement.fails.outages import is_lost, start_watch, watch_due_ms
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
-from p2pledger.ledger.market.features.settlement.fails.settings import daily_rate, fail_rules_of
+from p2pledger.ledger.market.features.settlement.fails.settings import daily_rate, fail_rules_of, open_day
 from p2pledger.ledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     InstructionRow,
@@ -35,9 +38,11 @@ from p2pledger.ledger.market.features.settlement.rows import (
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, require_asset
 from p2pledger.ledger.tables import AssetFlag, instrument_of
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
@@ -54,9 +59,8 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
     if rules is None or row.affirmed != row.participants:
         return
     calendar = require_calendar(books, row.calendar)
-    day = calendar.day_of(place.time_ms)
-    is_open = calendar.is_business_day(day) and calendar.opening_ms(day) <= place.time_ms <= calendar.cut_off_ms(day)
-    if day < row.effective_day or not is_open:
+    day = open_day(calendar, place.time_ms)
+    if day is None or day < row.effective_day:
         return
     earlier = list(books.rows(Penalty, day_prefix(identifier, day)))
     if any(penalty.status is not PenaltyStatus.PENDING for _, penalty in earlier):
@@ -64,7 +68,7 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
     for key, _ in earlier:
         books.put(Penalty, key, None)
     legs = legs_of(books, identifier)
-    if any(require_asset(books, leg.asset).flags & _CANNOT_MOVE for leg in legs):
+    if _is_blocked(books, place, legs):
         return
     if short_leg is None:
         at_fault = [account for account, said in participants_of(books, identifier) if said.held]
@@ -80,6 +84,26 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         )
         books.put(Penalty, penalty.key_under(identifier), penalty)
         schedule(books, calendar.cut_off_ms(day) + 1, DueKind.ASSESS_PENALTIES, identifier)
+        if place.has(Gate.NO_FAULT_NO_PENALTY):
+            start_watch(books, place, calendar, day)
+
+
+def _is_blocked(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bool:
+    """Return whether the trade could not settle now, whatever units its sides obtained."""
+    if any(require_asset(books, leg.asset).flags & _CANNOT_MOVE for leg in legs):
+        return True
+    holdings = dict.fromkeys((leg.asset, leg.giver) for leg in legs)
+    return place.has(Gate.NO_FAULT_NO_PENALTY) and any(_is_frozen(books, place, *each) for each in holdings)
+
+
+def _is_frozen(books: Books, place: BlockContext, asset: bytes, account: bytes) -> bool:
+    """Return whether a regulatory order holds all free units of a holding, later credits included."""
+    for identifier, _, _, over in rows_over(books, asset, account):
+        if EVERYTHING in (over.all_hold, min(over.holds, over.base)):
+            order = books.row(OrderRow, identifier)
+            if order is not None and order.stands_at(place.time_ms) and Bucket.FREE in order.buckets:
+                return True
+    return False
 
 
 def _late_legs(
@@ -124,14 +148,29 @@ def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int
     row = require_instruction(books, reference)
     calendar = require_calendar(books, row.calendar)
     penalties = list(books.rows(Penalty, Penalty.prefix(reference)))
+    is_blocked = place.has(Gate.NO_FAULT_NO_PENALTY) and _is_blocked(books, place, legs_of(books, reference))
     for key, penalty in penalties:
         if penalty.status is PenaltyStatus.PENDING and place.time_ms <= calendar.cut_off_ms(penalty.day):
             schedule(books, calendar.cut_off_ms(penalty.day) + 1, DueKind.ASSESS_PENALTIES, reference)
-        elif penalty.status is PenaltyStatus.PENDING and not _was_late(calendar, row, penalty.day):
+        elif penalty.status is PenaltyStatus.PENDING and (is_blocked or not _was_late(calendar, row, penalty.day)):
             books.put(Penalty, key, None)
-        elif penalty.status in (PenaltyStatus.PENDING, PenaltyStatus.UNPRICED):
+        elif penalty.status in (PenaltyStatus.PENDING, PenaltyStatus.LATE):
+            books.put(Penalty, key, _confirmed(books, place, calendar, reference, penalty))
+        elif penalty.status is PenaltyStatus.UNPRICED:
             books.put(Penalty, key, _charged(books, place, calendar, reference, penalty))
     return len(penalties)
+
+
+def _confirmed(
+    books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty
+) -> Penalty | None:
+    """Return a late trade's penalty, charged once the day's watch has ended; None if the day was lost to an outage."""
+    if is_lost(books, calendar, penalty.day):
+        return None
+    if (due_ms := watch_due_ms(books, calendar, penalty.day)) is not None:
+        schedule(books, due_ms + 1, DueKind.ASSESS_PENALTIES, identifier)
+        return replace(penalty, status=PenaltyStatus.LATE)
+    return _charged(books, place, calendar, identifier, penalty)
 
 
 def _was_late(calendar: CalendarRow, row: InstructionRow, day: int) -> bool:
@@ -145,7 +184,8 @@ def _charged(books: Books, place: BlockContext, calendar: CalendarRow, identifie
     try:
         value = penalty.quantity * _price(books, calendar, penalty)
     except InvalidInput:
-        if calendar.day_of(place.time_ms) >= calendar.business_days_after(penalty.day, EXPIRY_BUSINESS_DAYS):
+        is_overdue = calendar.day_of(place.time_ms) >= calendar.business_days_after(penalty.day, EXPIRY_BUSINESS_DAYS)
+        if is_overdue and not place.has(Gate.PENALTIES_NEVER_LAPSE):
             return replace(penalty, status=PenaltyStatus.LAPSED)
         schedule(books, after_cut_off_ms(calendar, place.time_ms), DueKind.ASSESS_PENALTIES, identifier)
         return replace(penalty, status=PenaltyStatus.UNPRICED)

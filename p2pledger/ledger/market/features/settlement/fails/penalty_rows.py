@@ -10,10 +10,12 @@ from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.fails import AuthorisePenalties
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.fields import added_in
 
 __all__ = ["Debt", "Mandate", "Penalty", "PenaltyStatus", "day_prefix", "mandate_id"]
 
 
+@added_in(5, "LATE")
 class PenaltyStatus(IntEnum):
     """See ``penalties.py``."""
 
@@ -21,6 +23,7 @@ class PenaltyStatus(IntEnum):
     UNPRICED = 1
     LAPSED = 2
     CHARGED = 3
+    LATE = 4
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,6 +52,13 @@ def daily_rate(books: Books, rules: SetFailRules, asset: bytes) -> int:
     return (fitting[0] if fitting else rules.rates[-1]).rate
 
 
+def open_day(calendar: CalendarRow, time_ms: int) -> int | None:
+    """Return the business day, if this time lies between its opening and its cut-off."""
+    day = calendar.day_of(time_ms)
+    is_open = calendar.is_business_day(day) and calendar.opening_ms(day) <= time_ms <= calendar.cut_off_ms(day)
+    return day if is_open else None
+
+
 def next_attempt_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:
     """When a trade for ``day`` is tried again that has just failed: at the next retry, cycle or settlement time."""
     again_ms, today = next_cycle_ms(books, calendar, day, time_ms + 1), calendar.day_of(time_ms)

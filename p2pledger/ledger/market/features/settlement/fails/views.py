@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from p2pledger.ledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.ledger.market.features.settlement.fails.collection import debts_of
+from p2pledger.ledger.market.features.settlement.fails.outages import running_days_after
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty, PenaltyStatus
 from p2pledger.ledger.market.features.settlement.fails.settings import CategoryRow, fail_rules_of
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of, require_instruction
@@ -57,7 +58,7 @@ def penalties(read: Reading, fields: Fields) -> Penalties:
 
 
 def _line(read: Reading, identifier: bytes, row: InstructionRow, penalty: Penalty) -> PenaltyLine:
-    status = penalty.status.name.lower()
+    status = "pending" if penalty.status is PenaltyStatus.LATE else penalty.status.name.lower()
     if penalty.status is PenaltyStatus.CHARGED:
         status = "paid" if penalty.paid == penalty.amount else "owed"
     return PenaltyLine(
@@ -81,7 +82,7 @@ def buy_in_tasks(
     if not late:
         return
     calendar, legs = require_calendar(books, row.calendar), legs_of(books, identifier)
-    day = calendar.business_days_after(row.effective_day, rules.buy_in_days)
+    day = running_days_after(books, calendar, row.effective_day, rules.buy_in_days)
     for each in late:
         units = f"{_text(read, legs[each.leg].amount, each.asset)} for {about} by the cut-off of {day_text(day)}"
         if each.creditor in accounts:

@@ -1,0 +1,153 @@
+"""Outages: business days on which nobody could cure a fail, because the network made no blocks before the cut-off.
+
+A running network makes a block as soon as a task is due, so a task that runs late proves an outage. A punctual task
+proves nothing alone: a block proposed during an outage can become final much later, with its old time. But its child
+is proposed only after that, so the next task is late.
+
+While a penalty or an expiry depends on a day, a *watch* therefore runs every 15 minutes of the day's last hour, and
+once more in the block after the cut-off. A lost day bears no penalty, and counts toward neither expiry nor buy-in.
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
+from p2pledger.ledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow
+from p2pledger.ledger.market.holdings.due import DueKind, is_scheduled, schedule
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.schema.forms import Formed
+
+_MINUTE_MS: Final = 60_000
+MAX_DELAY_MS: Final = 15 * _MINUTE_MS
+"""A task that runs later than this proves an outage."""
+WATCHED_MS: Final = 60 * _MINUTE_MS
+_MAX_OUTAGES: Final = 32
+
+
+@dataclass(frozen=True, slots=True)
+class Outage(Formed):
+    first_day: int
+    last_day: int
+
+
+@dataclass(frozen=True, slots=True)
+class Outages(PartRow):
+    """Under a calendar: its latest outages, ascending and disjoint."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 9
+
+    periods: tuple[Outage, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Watch(PartRow):
+    """Under a calendar and a day (16 bytes each). ``is_last``: the next run is the one after the cut-off."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 10
+
+    calendar: str
+    day: int
+    due_ms: int
+    is_last: bool = False
+
+
+def _outages_of(books: Books, calendar: CalendarRow) -> tuple[Outage, ...]:
+    row = books.row(Outages, Outages.key(calendar_key(calendar.name)))
+    return () if row is None else row.periods
+
+
+def is_lost(books: Books, calendar: CalendarRow, day: int) -> bool:
+    return any(each.first_day <= day <= each.last_day for each in _outages_of(books, calendar))
+
+
+def running_days_after(books: Books, calendar: CalendarRow, day: int, count: int) -> int:
+    """As ``CalendarRow.business_days_after``, without the days lost to outages."""
+    outages = _outages_of(books, calendar)
+    for _ in range(count + 1):
+        found = calendar.business_day_from(day)
+        for each in outages:
+            if each.first_day <= found <= each.last_day:
+                found = calendar.business_day_from(each.last_day + 1)
+        day = found + 1
+    return day - 1
+
+
+def extended(books: Books, row: InstructionRow) -> InstructionRow:
+    """Return the row with one more business day to settle for each day lost since its settlement date."""
+    calendar = require_calendar(books, row.calendar)
+    outages = _outages_of(books, calendar)
+    if not outages or outages[-1].last_day < row.effective_day:
+        return row
+    last_day = running_days_after(books, calendar, row.effective_day, EXPIRY_BUSINESS_DAYS)
+    return replace(row, expires_ms=max(row.expires_ms, min(calendar.cut_off_ms(last_day), U64_MAX - 1)))
+
+
+def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> bool:
+    """Record the days that a calendar lost, if a task due at ``due_ms`` runs late. Return whether it lost any.
+
+    A backlog that carries a task past its cut-off counts too: the task might have funded another trade.
+    """
+    if not place.has(Gate.NO_FAULT_NO_PENALTY) or place.time_ms - due_ms <= _MINUTE_MS:
+        return False
+    calendar = require_calendar(books, name)
+    first, today = calendar.day_of(due_ms), calendar.day_of(place.time_ms)
+    missed_cut_off = due_ms + _MINUTE_MS <= calendar.cut_off_ms(first) < place.time_ms
+    last = today if place.time_ms > calendar.cut_off_ms(today) - WATCHED_MS + MAX_DELAY_MS else today - 1
+    if last < first or not (missed_cut_off or place.time_ms - due_ms > MAX_DELAY_MS):
+        return False
+    kept = []
+    for each in _outages_of(books, calendar):
+        if each.first_day > last + 1 or each.last_day < first - 1:
+            kept.append(each)
+        else:
+            first, last = min(first, each.first_day), max(last, each.last_day)
+    periods = sorted([*kept, Outage(max(0, first), max(0, last))], key=lambda each: each.first_day)
+    books.put(Outages, Outages.key(calendar_key(name)), Outages(tuple(periods[-_MAX_OUTAGES:])))
+    return True
+
+
+def _watch_id(calendar: CalendarRow, day: int) -> bytes:
+    return calendar_key(calendar.name) + day.to_bytes(16, "big")
+
+
+def start_watch(books: Books, place: BlockContext, calendar: CalendarRow, day: int) -> None:
+    """Watch the last hour of a day, unless that has begun."""
+    if books.row(Watch, Watch.key(_watch_id(calendar, day))) is None:
+        _schedule_watch(books, place, calendar, Watch(calendar.name, day, 0))
+
+
+def watch_due_ms(books: Books, calendar: CalendarRow, day: int) -> int | None:
+    """Return the time of the next run of a day's watch; None if it has ended."""
+    identifier = _watch_id(calendar, day)
+    watch = books.row(Watch, Watch.key(identifier))
+    return watch.due_ms if watch and is_scheduled(books, watch.due_ms, DueKind.WATCH_CUT_OFF, identifier) else None
+
+
+def _schedule_watch(books: Books, place: BlockContext, calendar: CalendarRow, watch: Watch) -> None:
+    identifier, cut_off_ms = _watch_id(calendar, watch.day), calendar.cut_off_ms(watch.day)
+    times = range(cut_off_ms - WATCHED_MS, cut_off_ms + 1, MAX_DELAY_MS)
+    due_ms = next((each for each in times if each > place.time_ms), place.time_ms + 1)
+    books.put(Watch, Watch.key(identifier), replace(watch, due_ms=due_ms, is_last=due_ms > cut_off_ms))
+    schedule(books, due_ms, DueKind.WATCH_CUT_OFF, identifier)
+
+
+def watch_cut_off(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: one run of a watch."""
+    watch = books.row(Watch, Watch.key(reference))
+    if watch is None:
+        return 1
+    calendar = require_calendar(books, watch.calendar)
+    if note_delay(books, place, watch.calendar, min(watch.due_ms, calendar.cut_off_ms(watch.day))) or watch.is_last:
+        books.put(Watch, Watch.key(reference), None)
+    else:
+        _schedule_watch(books, place, calendar, watch)
+    return 1

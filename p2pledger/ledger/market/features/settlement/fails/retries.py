@@ -1,0 +1,58 @@
+"""The scheduled task that retries a failing instruction when its units have arrived. See ``waiting.py``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import islice
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.markets import MarketRow, market_of, member_of
+from p2pledger.ledger.market.features.settlement.fails.waiting import MAX_SAMPLED, Waiting, holding_id, queue_heads
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, put_instruction, with_due
+from p2pledger.ledger.market.features.settlement.settling import settle_instruction
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.primitives.market.netting import NettingMode
+
+
+def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: takes one funded or outdated instruction off a holding's list, and runs again after its retry.
+
+    The cost is the number of lists examined, plus the legs of a retried instruction.
+    """
+    heads = list(islice(queue_heads(books, reference), MAX_SAMPLED))
+    for cost, (key, waiting) in enumerate(heads, 1):
+        is_outdated = place.time_ms > waiting.until_ms
+        if is_outdated or waiting.is_funded(books):
+            books.put(Waiting, key, None)
+            schedule(books, place.time_ms, DueKind.RETRY_FUNDED, reference)
+            return cost if is_outdated else cost + _retry(books, place, waiting.instruction)
+    return max(1, len(heads))
+
+
+def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
+    row = books.row(InstructionRow, identifier)
+    if row is None or not row.is_open or row.is_locked or row.due_kind != DueKind.RECYCLE:
+        return 0
+    legs, market = legs_of(books, identifier), market_of(books, row.calendar)
+    if market is None or market.mode is not NettingMode.BOTH:
+        # RECYCLE sorts before RETRY_FUNDED, so the attempt precedes the checks that are scheduled here.
+        if row.due_ms > place.time_ms:
+            put_instruction(books, identifier, with_due(books, identifier, row, DueKind.RECYCLE, place.time_ms))
+    elif _may_settle_gross(books, market, legs):
+        # A RECYCLE task would close a cycle. A failed gross attempt blames nobody, since only nets need funding here.
+        mark = books.mark()
+        try:
+            settle_instruction(books, place, identifier, row, 0)
+        except Refused:
+            books.back_to(mark)
+    for holding in dict.fromkeys(holding_id(leg.asset, leg.taker) for leg in legs):
+        schedule(books, place.time_ms, DueKind.RETRY_FUNDED, holding)
+    return len(legs)
+
+
+def _may_settle_gross(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
+    """Trades of the central counterparty or of a member in default are left to the next cycle."""
+    accounts = {account for leg in legs for account in (leg.giver, leg.taker)}
+    members = (member_of(books, market, account) for account in accounts)
+    return market.central_counterparty not in accounts and not any(each and each.is_in_default for each in members)
