@@ -8,6 +8,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.verification.rules_advice import rules_check
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [4, NEWEST_RULES])
 async def test_the_missing_corrections_are_listed(p2pledger, tmp_path, version):
     async with Cluster(1, directory=tmp_path / "net", rules=version, opening=False, processes=False):

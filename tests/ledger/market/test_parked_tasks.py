@@ -181,6 +181,7 @@ def test_the_bulk_path_leaves_an_instruction_with_a_parked_task_to_python(break_
     world.wait_until(at(TODAY, 14))
     assert [line.reference for line in parked(world, "bob")] == [trade]
     world.witnessed = True
+    world.refuse("not_permitted", CancelTask(BOB, parked(world)[0].task), "bob", "alice")
     world.do(Issue(BOND, ALICE, 1), "issuer")
     world.do(Issue(CASH, BOB, 10**9), "icbc")
     world.do(settle(trade, "alice"), "alice")

@@ -6,16 +6,25 @@ from collections.abc import Iterable, Iterator
 from dataclasses import fields, is_dataclass
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.feature import NotApplicable
+from p2pledger.ledger.market.feature import Feature, NotApplicable
 from p2pledger.ledger.market.holdings.due import DueItem
 from p2pledger.ledger.market.lookup import all_features
 from p2pledger.ledger.tables import PartRow
 
 
-def declared_parties(books: Books, reference: bytes) -> tuple[bytes, ...]:
-    """Return every account that a feature declares for the status events of this object; none for other objects."""
+def consenting_parties(books: Books, item: DueItem) -> tuple[bytes, ...]:
+    """Return the accounts that together may cancel a task; none if somebody else could depend on it.
+
+    Only the task's own feature knows that its list is complete. A central counterparty, for example, depends on tasks
+    of trades that do not name it.
+    """
+    return _declared(books, item.reference, [each for each in all_features() if item.kind in each.scheduled_tasks])
+
+
+def _declared(books: Books, reference: bytes, features: Iterable[Feature]) -> tuple[bytes, ...]:
+    """Return the accounts that these features declare for the status events of an object."""
     accounts: list[bytes] = []
-    for feature in all_features():
+    for feature in features:
         for events in () if isinstance(feature.statement, NotApplicable) else feature.statement:
             key = events.row.key(reference) if issubclass(events.row, PartRow) else reference
             if (row := books.row(events.row, key)) is not None:
@@ -29,7 +38,7 @@ def parties_of(books: Books, item: DueItem) -> tuple[bytes, ...]:
     These are the declared parties of its object. Failing that, they are the accounts that the task's feature names in
     its rows under the reference. That set may lack beneficiaries, such as the holders of a bond.
     """
-    if declared := declared_parties(books, item.reference):
+    if declared := _declared(books, item.reference, all_features()):
         return declared
     named = [item.reference]
     for feature in all_features():

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.parties import has_role, holder_of
-from p2pledger.ledger.market.features.faults.parties import declared_parties
+from p2pledger.ledger.market.features.faults.parties import consenting_parties
 from p2pledger.ledger.market.holdings.due import DueItem, Parked, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.market.faults import CancelTask, RetryTask
@@ -54,8 +54,9 @@ class CancelTaskRule:
 
     who may     a party to the task, or an operator
     signed by   by, then every account that the task's object concerns
-    needs       a parked task of an object whose parties are all known: an instruction, offer, payment, escrow, or an
-                order against a party or account. Other tasks leave when they are retried or their object ends
+    needs       a parked task whose parties are all known: of an offer, payment, escrow or order against a party or
+                account, or of an instruction unless it settles or clears it. Others are retried, or end with their
+                object
     changes     the task is deleted
     refuses     (unknown_task), not_permitted
     """
@@ -63,11 +64,11 @@ class CancelTaskRule:
     def must_sign(self, books: Books, operation: CancelTask) -> Iterator[bytes]:
         yield operation.by
         _require_parked(books, operation.task)
-        yield from declared_parties(books, DueItem.of(operation.task).reference)
+        yield from consenting_parties(books, DueItem.of(operation.task))
 
     def execute(self, books: Books, operation: CancelTask, place: BlockContext) -> None:
         _require_concerned(books, place, operation)
         item = DueItem.of(operation.task)
-        if not declared_parties(books, item.reference):
+        if not consenting_parties(books, item):
             raise Refused(Reason.NOT_PERMITTED, "others may depend on the task: retry it, or end its object")
         unschedule(books, item.time_ms, item.kind, item.reference)
