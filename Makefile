@@ -6,7 +6,7 @@
 #   make test-all  both in one run
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
-#   make forms   writes the forms of the operations anew for both cores, and builds; after an operation was changed
+#   make forms   generates the schemas, numbers and reason codes for both cores, and builds
 #   make sanitize  the core's tests and its fuzzers under the address and undefined behaviour sanitizers
 #   make walk    10,000 transactions of all kinds, and how often each was refused why   WALK_ARGS='--seed 7'
 #   make model   every state of a small model of Simplex: some three minutes of one core
@@ -91,7 +91,7 @@ bench: $(INSTALL_STAMP)
 	@$(BIN)/python -m p2pledger bench core $(BENCH_ARGS)
 
 forms: $(TOOLS_STAMP)
-	@$(BIN)/python -m tests.core.test_forms
+	@for generator in forms numbers reasons; do $(BIN)/python -m tests.core.test_$$generator || exit; done
 	@$(MAKE) --no-print-directory environment
 
 # A copy of what is tested, so that the core in use stays what it is. Python itself is not built with sanitizers: their

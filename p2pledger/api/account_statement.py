@@ -283,6 +283,8 @@ async def _name_encumbrances(client: Client, file: sqlite3.Connection) -> None:
                     raise
                 return
             for reference, name in zip(page, names, strict=False):
+                # An object that has left the state is called after its bucket, where other kinds share that.
+                name = name or (usual if bucket == "committed" else bucket.replace("_", " "))
                 if not usual.startswith(name):
                     file.execute(_ADD_NAME, (reference, f"{name} {reference[:8]}"))
 
