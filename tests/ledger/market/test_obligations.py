@@ -10,11 +10,13 @@ from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.features.obligations import views
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, obligation_id, owe
 from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
@@ -22,9 +24,11 @@ from p2pledger.primitives.responses.obligations import Obligations
 from p2pledger.primitives.responses.views import Tasks
 from p2pledger.reports.exposure import exposures
 from tests.ledger.market.authority import by_authority, release
-from tests.ledger.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, World, account, founded
+from tests.ledger.market.closing import close
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, World, account, founded, with_money
 from tests.ledger.market.test_servicing import announced, fund, market, run_to, told
 from tests.ledger.market.trading import TODAY, at
+from tests.ledger.small_market import key
 
 ALICE, BOB, CAROL, DAVE = map(account, ("alice", "bob", "carol", "dave"))
 
@@ -171,6 +175,47 @@ def test_a_debt_in_a_redeemed_bond_becomes_a_debt_of_its_redemption_money() -> N
     run_to(world, at(TODAY + 1))
     retry(world)
     assert (world.free("dave", CASH), debts(world)) == (600, [])
+
+
+def test_income_on_owed_securities_is_owed_once() -> None:
+    """Carol delivers half of one debt between the record date and the first retry after it."""
+    world = market()
+    debt, _ = owed(world, (CAROL, DAVE, 40), (CAROL, account("broker"), 10), asset=BOND)
+    fund(world, announced(world, payment_day=TODAY + 2))
+    run_to(world, at(TODAY + 1) - 1)
+    world.do([Issue(BOND, CAROL, 20), PayObligation(CAROL, debt, BOND, 20)], "issuer", "carol", at_ms=at(TODAY + 1))
+    for day in (2, 3):
+        run_to(world, at(TODAY + day))
+    assert [world.free(name, CASH) for name in ("carol", "dave", "broker")] == [49_250, 600, 150]
+
+
+def test_a_quarantine_suspends_the_collection() -> None:
+    world = with_money(founded())
+    world.do(Quarantine(account("pboc"), CASH, True, bytes(32)), "pboc")
+    owed(world, (ALICE, DAVE, 70))
+    retry(world)
+    assert debts(world) == [(ALICE, DAVE, 70)]
+    world.do(Quarantine(account("pboc"), CASH, False, bytes(32)), "pboc")
+    retry(world)
+    assert (world.free("dave", CASH), debts(world)) == (70, [])
+
+
+def test_a_creditor_that_may_not_hold_the_asset_does_not_block_the_next() -> None:
+    world = founded()
+    world.do(SetHolderRules(account("csdc"), BOND, most_holders=2), "csdc")
+    owed(world, (ALICE, DAVE, 5), (ALICE, BOB, 7), asset=BOND)
+    retry(world)
+    assert (world.free("bob", BOND), debts(world)) == (1_007, [(ALICE, DAVE, 5)])
+
+
+def test_a_closed_network_shows_a_debt_to_its_parties_only() -> None:
+    world = founded()
+    close(world)
+    owed(world, (DAVE, BOB, 70))
+    with pytest.raises(NoView, match="may not read the obligations of bob"):
+        told(world, Obligations, "obligations", BOB, b"")
+    seen = {name: exposures(Reading(world.version, world.place, key(name).public_key)) for name in ("alice", "bob")}
+    assert (len(seen["alice"]), len(seen["bob"])) == (0, 1)
 
 
 def test_both_parties_see_a_debt_of_any_size() -> None:

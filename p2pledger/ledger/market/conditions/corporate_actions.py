@@ -194,6 +194,21 @@ class ClaimDays(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class MarketClaim(PartRow):
+    """Under an instruction that has settled, the number of its leg (4 bytes), and a corporate action: who passes on the
+    income of how many units to whom. Gone when that is done, or over. A claim on units that are owed has the
+    obligation in place of the instruction."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 7
+
+    debtor: bytes
+    creditor: bytes
+    units: int
+    rounds: Annotated[int, since(5)] = 0
+
+
+@dataclass(frozen=True, slots=True)
 class PastAction(PartRow):
     """Index of closed actions that paid income, under the asset, the record date (4 bytes) and the action."""
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.corporate_actions import actions_of, payable, require_action
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, collection_id, owe
 from p2pledger.ledger.market.holdings.due import DueItem
 from p2pledger.ledger.rule import BlockContext
@@ -63,6 +64,10 @@ def add_ways(ways: Ways, before: Books, after: Books, acts: Sequence[Operation],
         if due and (now != row or collection_id(row.debtor, row.asset) in queues):
             ways.leave(row.asset, row.debtor, Bucket.FREE, row.amount)
             ways.gains.add((row.asset, row.creditor))
+            for action in actions_of(before, row.asset):  # The income of owed units, or their redemption money.
+                terms = require_action(before, action).terms
+                ways.leave(terms.money, row.debtor, Bucket.FREE, payable(terms, row.amount))
+                ways.gains.add((terms.money, row.creditor))
     for key, row in after.rows(Obligation):
         if due and key not in debts:  # It may have been collected in part.
             ways.gains.add((row.asset, row.creditor))

@@ -13,13 +13,14 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import payable, redemption_of
+from p2pledger.ledger.market.conditions.corporate_actions import open_actions_of, payable, redemption_of
 from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.omnibus import credit_customer
 from p2pledger.ledger.market.features.obligations.rows import (
     Collection,
     Obligation,
     OwedBy,
+    claim_income,
     collect_at,
     listed,
     owe,
@@ -38,7 +39,7 @@ _RETRY_MS: Final = (60_000, 600_000, 3_600_000, 21_600_000)
 
 def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amount: int, operation: int = 0) -> None:
     """Pay at most the open amount from the free units of ``source``. Raises the refusals of ``move``."""
-    row = listed(books, identifier)
+    row = claim_income(books, place, identifier, listed(books, identifier))
     move(books, place, Movement(row.asset, source, FREE_SPOT, row.creditor, FREE_SPOT, amount, Cause.OWNER, operation))
     if row.customer:
         credit_customer(books, row.creditor, row.asset, row.customer, amount)
@@ -49,20 +50,23 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
 
 
 def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: collects the next obligations of a queue. The cost is the number that it has read."""
+    """Scheduled task: collects the next obligations of a queue. The cost grows with the rows that it reads."""
     queue = books.row(Collection, Collection.key(reference))
     if queue is None:
         return 1
     debtor, asset = queue.debtor, queue.asset
     batch = list(islice(books.rows(OwedBy, OwedBy.prefix(debtor, asset), queue.after or None), _BATCH))
     after = batch[-1][0] if len(batch) == _BATCH else b""
-    redemption = redemption_of(books, asset)
+    redemption, actions = redemption_of(books, asset), len(open_actions_of(books, asset))
     for _, entry in batch:
-        identifier, row = entry.obligation, listed(books, entry.obligation)
+        identifier = entry.obligation
+        row = claim_income(books, place, identifier, listed(books, identifier))
         if redemption is not None:
             _convert(books, place, identifier, row, redemption.money, payable(redemption, row.amount))
             continue
         amount = min(row.amount, disposable(books, place, asset, debtor))
+        if not amount and actions:  # The later obligations may have income to claim.
+            continue
         if not amount:
             after = b""
             break
@@ -76,7 +80,7 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
         interval_ms = _RETRY_MS[min(queue.rounds, len(_RETRY_MS) - 1)]
         again_ms = place.time_ms if after else (place.time_ms // interval_ms + 1) * interval_ms
         collect_at(books, reference, replace(queue, after=after, rounds=queue.rounds + (not after)), again_ms)
-    return len(batch)
+    return len(batch) * (1 + actions // 8)
 
 
 def _convert(books: Books, place: BlockContext, identifier: bytes, row: Obligation, money: bytes, amount: int) -> None:

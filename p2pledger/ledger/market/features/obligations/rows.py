@@ -10,12 +10,14 @@ from enum import IntEnum
 from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.corporate_actions import MarketClaim, open_actions_of, require_action
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
-from p2pledger.primitives.codec import big_bytes
+from p2pledger.primitives.codec import U64_MAX, big_bytes
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import object_id
 
 _DOMAIN: Final = 132
@@ -39,7 +41,7 @@ class Obligation(PartRow):
 
     ``reference`` names the object that caused it. ``customer`` is the beneficiary, if the creditor is an omnibus
     account. ``number`` is its position in the debtor's queue. ``owed`` is the big-endian amount, which may exceed 64
-    bits.
+    bits. Income on the owed units has been claimed for all record dates up to ``noted_ms``.
     """
 
     table: ClassVar[Table] = Table.OBLIGATIONS
@@ -54,6 +56,7 @@ class Obligation(PartRow):
     since_ms: int
     number: int
     owed: bytes
+    noted_ms: int = 0
 
     @property
     def amount(self) -> int:
@@ -153,8 +156,27 @@ def owe(
         row = Obligation(debtor, creditor, asset, cause, reference, customer, place.time_ms, queue.next_number, b"")
         books.put(OwedBy, row.queue_key, OwedBy(identifier))
         books.put(OwedTo, OwedTo.key(creditor, asset, identifier), OwedTo())
+    else:
+        row = claim_income(books, place, identifier, row)
     _set_amount(books, identifier, row, row.amount + amount)
     wake(books, place, debtor, asset)
+
+
+def claim_income(books: Books, place: BlockContext, identifier: bytes, row: Obligation) -> Obligation:
+    """Note a market claim for each record date over which the units were owed, and return the updated obligation.
+
+    The creditor would have earned that income. Call this before changing a debt that may be in a security.
+    """
+    noted_ms = max(row.since_ms, row.noted_ms)
+    for each in open_actions_of(books, row.asset):
+        action = require_action(books, each)
+        if action.terms.kind is not ActionKind.REDEMPTION and noted_ms < action.record_ms <= place.time_ms:
+            claim = MarketClaim(row.debtor, row.creditor, min(row.amount, U64_MAX))  # No more units can exist.
+            books.put(MarketClaim, MarketClaim.key(identifier, bytes(4), each), claim)
+            schedule(books, max(action.pay_ms, place.time_ms), DueKind.PAY_CLAIMS, identifier)
+            row = replace(row, noted_ms=place.time_ms)
+            books.put(Obligation, Obligation.key(identifier), row)
+    return row
 
 
 def reduce(books: Books, identifier: bytes, row: Obligation, amount: int) -> None:

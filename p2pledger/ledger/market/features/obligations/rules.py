@@ -12,9 +12,10 @@ from typing import Any, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import orders, permissions
+from p2pledger.ledger.market.conditions.markets import note_write_off
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.features.obligations.collection import pay
-from p2pledger.ledger.market.features.obligations.rows import Obligation, obligation, reduce
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, claim_income, obligation, reduce
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.names import asset_text
@@ -89,7 +90,7 @@ class SetOffObligationsRule:
             raise Refused(Reason.BAD_OBLIGATION, rule="a customer's claim cannot be set off")
         for identifier, row in ((operation.obligation, one), (operation.against, other)):
             _require_unordered(books, place, row)
-            reduce(books, identifier, row, amount)
+            reduce(books, identifier, claim_income(books, place, identifier, row), amount)
 
     def _own(self, books: Books, account: bytes, identifier: bytes) -> Obligation:
         row = obligation(books, identifier)
@@ -122,7 +123,9 @@ class WriteOffObligationRule:
         if row.customer != operation.customer:
             raise Refused(Reason.BAD_OBLIGATION, rule="the customer is not its beneficiary")
         _require_unordered(books, place, row)
-        reduce(books, operation.obligation, row, amount)
+        reduce(books, operation.obligation, claim_income(books, place, operation.obligation, row), amount)
+        if row.cause is DebtCause.CLEARING:
+            note_write_off(books, operation.obligation, amount)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

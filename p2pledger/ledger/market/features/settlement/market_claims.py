@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
-from typing import Annotated, ClassVar, Final
+from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
@@ -25,6 +25,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
     Entitled,
+    MarketClaim,
     PastAction,
     PastDays,
     brings_claim,
@@ -44,7 +45,6 @@ from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.schema.forms import since
 
 __all__ = ["MarketClaim", "amount_due", "claims_end_ms", "claims_of", "note_claims", "pay_claims"]
 
@@ -53,20 +53,6 @@ _WHILE_PAYING_MS: Final = 60_000
 _MAX_ROUNDS: Final = 16
 """Blocks for which a claim on an underfunded action waits for the earlier links of a chain of trades."""
 _BATCH: Final = 64
-
-
-@dataclass(frozen=True, slots=True)
-class MarketClaim(PartRow):
-    """Under an instruction that has settled, the number of its leg (4 bytes), and a corporate action: who passes on the
-    income of how many units to whom. Gone when that is done, or over."""
-
-    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
-    kind: ClassVar[int] = 7
-
-    debtor: bytes
-    creditor: bytes
-    units: int
-    rounds: Annotated[int, since(5)] = 0
 
 
 @dataclass(frozen=True, slots=True)
