@@ -100,7 +100,7 @@ class AgreeContractRule:
             require_few_events(terms)
             contract = running(books, operation, rules_version=place.rules_version)
             _require_sound(books, operation, contract, place)
-        begin(books, operation, contract, place)
+            begin(books, operation, contract, place)
 
 
 def _require_sound(books: Books, operation: AgreeContract, contract: Contract, place: BlockContext) -> None:
