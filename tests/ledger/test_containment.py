@@ -164,7 +164,8 @@ def test_a_fault_before_the_signatures_are_checked_leaves_no_trace(monkeypatch):
         patch.setattr(type(RULES[Issue]), "must_sign", raising(InvalidInput("bug")))
         assert world.block(signed)[0].reason is Reason.INTERNAL_FAULT
         for name in ("signers", "shortages"):
-            assert view(world.version, world.place, bytes(32), name, ((encode(ISSUE.values()),),))
+            with pytest.raises(RuntimeError, match="faulty"):  # which fails the query, and not the node
+                view(world.version, world.place, bytes(32), name, ((encode(ISSUE.values()),),))
     assert world.block(signed)[0].succeeded
 
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from p2pledger.ledger.containment import is_rule_fault
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.parties import Owner
 from p2pledger.ledger.market.reading.access import PAGE, Reading, operations_of, optional
 from p2pledger.ledger.market.reading.readers import is_closed, keepers_of, wants_closed
+from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Party
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import Directory, DirectoryLine, KeeperLine, Readers, Signers
 
 __all__ = ["directory", "readers", "signers"]
@@ -38,9 +39,10 @@ def signers(read: Reading, fields: Fields) -> Signers:
     for operation in operations_of(fields):
         try:
             accounts.update(dict.fromkeys(RULES[type(operation)].must_sign(read.books, operation)))
-        except Exception as error:  # A refusal, or a fault that the transaction's receipt will report.
-            if not is_rule_fault(error):
-                raise
+        except Refused:
+            continue
+        except InvalidInput as error:  # It would stop the node; other errors only fail the query.
+            raise RuntimeError("a rule is faulty") from error
     return Signers(tuple(accounts))
 
 

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.containment import is_rule_fault
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.reading.access import NoView, Reading, operations_of
 from p2pledger.ledger.market.reading.shortfalls import short_line
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import Shortages
 
 __all__ = ["short_line", "shortages"]
@@ -41,7 +41,6 @@ def shortages(read: Reading, fields: Fields) -> Shortages:
     except Refused as refusal:
         if refusal.missing is not None and read.scope.may_read(*refusal.missing[:2]):
             return Shortages((short_line(read, *refusal.missing),))
-    except Exception as error:  # A faulty rule reveals no shortage, and a query must not stop the node.
-        if not is_rule_fault(error):
-            raise
+    except InvalidInput as error:  # It would stop the node; other errors only fail the query.
+        raise RuntimeError("a rule is faulty") from error
     return Shortages(())
