@@ -19,7 +19,7 @@ NOTE, CASH = "DE0005140008@CSDC", "CNY@ICBC"
 
 @pytest.mark.slow
 async def test_an_unfunded_coupon_is_owed_until_it_is_written_off(p2pledger: Command, tmp_path: Path) -> None:
-    """The coupon is 1,000,000.00, and the issuer has 100,000.00."""
+    """The coupon is 10,900,000.00, and the issuer has 10,000,000.00."""
     day = time.time_ns() // 1_000_000 // DAY_MS + 1
     async with Cluster(1, seed=7, directory=tmp_path / "cluster", index=True) as cluster:
         ledger = await cluster.ledger("broker-1")
@@ -34,7 +34,7 @@ async def test_an_unfunded_coupon_is_owed_until_it_is_written_off(p2pledger: Com
             f"define --asset {NOTE} --kind security --decimals 0 --issuer broker-6 --name Note",
             f"issue --asset {NOTE} --target broker-1 --amount 1000",
             (
-                f"announce-action --by broker-6 --kind interest --asset {NOTE} --per 1 --money {CASH} --amount 1000 "
+                f"announce-action --by broker-6 --kind interest --asset {NOTE} --per 1 --money {CASH} --amount 10900 "
                 f"--record-day {day_text(day)} --payment-day {day_text(day + 1)}"
             ),
         ):
