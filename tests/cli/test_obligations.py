@@ -54,8 +54,9 @@ async def test_an_unfunded_coupon_is_owed_until_it_is_written_off(p2pledger: Com
         [listed] = json.loads(await run(*statement, "--json"))["obligations"]
         assert (listed["amount"], listed["asset"]) == ("900000.00", CASH)
         assert json.loads(await run(*statement, "--to", day_text(day), "--json"))["obligations"] == []
-        rows = await run("sql", "select debtor, creditor, amount_text from obligations", "--format", "csv")
-        assert "broker-6,broker-1,900000.00" in rows
+        query = "select debtor, creditor, amount_text from obligations where amount = 900000"
+        row = json.loads(await run("sql", query, "--format", "jsonl"))
+        assert row == {"debtor": "broker-6", "creditor": "broker-1", "amount_text": "900000.00"}
 
         terms = f"--creditor broker-1 --obligation {debt.obligation.hex()} --asset {CASH} --amount 900000"
         await run("market", "write-off-obligation", *terms.split())
