@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
+from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.features.settlement.agreement import IN_DEFAULT
 from p2pledger.ledger.market.features.settlement.rows import Processing
 from p2pledger.primitives.chain.transactions import Issue, Transfer
@@ -19,6 +20,7 @@ from p2pledger.primitives.market.netting import (
     PostCover,
     WithdrawCover,
 )
+from p2pledger.primitives.market.obligations import WriteOffObligation
 from p2pledger.primitives.responses.netting import Losses
 from tests.ledger.market.market_world import BOND, CASH, SHARE, World, account, in_bulk, with_money
 from tests.ledger.market.netting.house import NET, house, join, publish, read, run, trade, traded
@@ -48,6 +50,15 @@ def test_a_shortfall_is_collected_in_parts() -> None:
         assert losses(world, "bob") == {ALICE: (7_000, recovered, 7_000 - recovered)}
     assert (world.free("alice", CASH), world.free("bob", CASH)) == (5_000, 1_000)
     world.do(LeaveMarket(BOB, NET), "bob", "sse")
+
+
+def test_a_write_off_stays_a_loss_and_is_not_claimed_again_at_a_default() -> None:
+    world = short_of_cover()
+    [(key, _)] = world.books.rows(Obligation)
+    world.do(WriteOffObligation(obligation=key[1:33], creditor=ALICE, asset=CASH, amount=1_500), "alice")
+    world.do([Issue(CASH, BOB, 9_000), DeclareDefault(BOB, NET)], "icbc", "sse")
+    run(world, at(TODAY + 2, 1))
+    assert (losses(world, "bob"), world.free("bob", CASH)) == ({ALICE: (7_000, 5_500, 1_500)}, 6_500)
 
 
 def test_cover_at_a_later_default_pays_an_open_shortfall_once() -> None:

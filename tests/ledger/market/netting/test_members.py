@@ -12,7 +12,7 @@ import pytest
 from p2pledger.ledger.market.features.netting.defaults import CLOSED_OUT
 from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.ledger.market.features.settlement.rows import legs_of
-from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.netting import (
     DeclareDefault,
@@ -201,6 +201,7 @@ def test_a_broker_fails_with_ten_thousand_open_obligations() -> None:
     final = trade(world, "broker", "alice")
     closed(world)
     was_final = state(world, final)
+    world.do(Transfer(account("broker"), account("court"), CASH, world.free("broker", CASH)), "broker")
     claims: Counter[bytes] = Counter()
     owed = []
     for _ in range(10_000):

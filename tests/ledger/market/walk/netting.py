@@ -16,10 +16,12 @@ from typing import TYPE_CHECKING
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, OpenAction, payment_for
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member, market_of
+from p2pledger.ledger.market.conditions.published import PublishedValue, published_key
 from p2pledger.ledger.market.features.netting.cover import Debt
 from p2pledger.ledger.market.features.netting.cycles import Net, cycle_id
 from p2pledger.ledger.market.features.netting.debts import open_claim, open_gain
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow, default_id
+from p2pledger.ledger.market.features.netting.guarantees import has_sides
 from p2pledger.primitives.market import netting
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import PublishValue
@@ -56,12 +58,11 @@ def drawn(room: Room, kind: type[Operation]) -> list[Operation]:
     trades = [*_trade(room, market, other, who), *_trade(room, market, who, other)]
     close = netting.CloseCycle(name, market.cycle)
     price = PublishValue(account("court"), asset_text(SHARE), room.today, "9")
-    # Nobody has so many shares, and at the published price the trade needs no cap: a central counterparty takes it.
-    fair = [*joins, price, *_instructed(room, market, other, who, SHARE, 10**6, 9 * 10**8)]
+    needs_side = market.central_counterparty and not has_sides(room.books, market)
     operations: list[Operation] = {
         netting.SetNetting: [_terms(room, name)],
         netting.JoinMarket: [post, joins[1], capped, *trades],
-        netting.PostCover: [post, *room.pick((trades, fair))],
+        netting.PostCover: [post, *(_guaranteed(room, market, price) if needs_side else trades)],
         netting.WithdrawCover: [post, netting.WithdrawCover(who, name, money, room.pick((100, 500, 900)))],
         netting.CloseCycle: [close, close] if room.one_in(4) else [*trades, close],
         netting.DeclareDefault: [*joins, *room.pick(([], [post, price, *trades])), netting.DeclareDefault(who, name)],
@@ -79,6 +80,14 @@ def _terms(room: Room, name: str) -> Operation:
 def _trade(room: Room, market: MarketRow, seller: bytes, buyer: bytes) -> list[Operation]:
     units, price = room.pick((1, 10, 100, 20_000)), room.pick((100, 400, 400, 10**7))
     return _instructed(room, market, seller, buyer, room.pick((BOND, SHARE)), units, price)
+
+
+def _guaranteed(room: Room, market: MarketRow, price: PublishValue) -> list[Operation]:
+    """A trade that is novated: the seller is short, neither side ever defaults, and at this price it needs no cap."""
+    sides = account("icbc"), account("cmbc")
+    is_published = room.books.row(PublishedValue, published_key(price.by, price.name, price.day)) is not None
+    joins = [netting.JoinMarket(each, market.name, market.money, 0, market.terms) for each in sides]
+    return [*joins, *([] if is_published else [price]), *_instructed(room, market, *sides, SHARE, 10**6, 9 * 10**8)]
 
 
 def _instructed(

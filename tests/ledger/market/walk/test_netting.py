@@ -12,6 +12,6 @@ def test_the_walk_meets_all_of_netting() -> None:
     for step in range(120):
         walker.operate((*NETTING_OPERATIONS, CloseCycle, JoinMarket) if step % 4 else KINDS)
     walker.finish()
-    wanted = {*map(operation_name, NETTING_OPERATIONS), "cycle", "default"}
+    wanted = {*map(operation_name, NETTING_OPERATIONS), "cycle", "default", "review_guarantee"}
     wanted |= {"bad_netting", "cap_without_cover", "cycle_closed"}
-    assert not wanted & {line.split()[-1] for line in walker.tally.missing()}
+    assert not sorted(wanted & {line.split()[-1] for line in walker.tally.missing()})
