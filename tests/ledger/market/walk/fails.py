@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
 from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
@@ -67,9 +68,17 @@ def _market(room: Room, asset: bytes) -> list[Operation]:
         account("operator"), MARKET, CASH, (account("sse"),), fails.EU_2017_389, (), read_rate("3%"),
         room.pick((0, 400)), retry_minutes=room.pick((0, 0, 60, 1)),
     )  # fmt: skip
-    cut_off = room.pick((minute + 1, 1_440))
+    cut_off = room.pick((minute + 1, minute + 1, 1_440))
     made: list[Operation] = [calendar(MARKET, weekend=(), opening=0, settlement=minute, cut_off=cut_off), rules]
     return [*made, PublishValue(account("sse"), asset_text(asset), room.today, "50")] if room.one_in(2) else made
+
+
+def punctual_ms(room: Room) -> int | None:
+    """The time of the next block in the last minutes before the market's cut-off, when a pause would be an outage."""
+    row, now_ms = room.books.row(CalendarRow, calendar_key(MARKET)), room.stage.now_ms
+    if row is None or not -20_000 <= row.cut_off_ms(room.today) - now_ms <= 180_000:
+        return None
+    return now_ms + 20_000
 
 
 def new_parts(before: Books, after: Books) -> list[bytes]:

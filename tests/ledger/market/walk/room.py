@@ -1166,6 +1166,8 @@ class Room:
 
     def moment_of_next_block(self) -> int:
         """Mostly a second later; sometimes hours, days, or far beyond everything that is due."""
+        if (punctual_ms := fails.punctual_ms(self)) is not None:
+            return punctual_ms
         jump_ms = self.pick((1_000,) * 20 + (5_000, 20_000))
         if self.one_in(40):
             jump_ms = self.pick((5 * MINUTE_MS, HOUR_MS, 5 * HOUR_MS, 5 * HOUR_MS, DAY_MS, 3 * DAY_MS))
