@@ -137,7 +137,7 @@ def _record(kind: type[Any], scoped: bool) -> _Shape:
             value = getattr(record, attribute)
             if attribute.endswith("decimals"):
                 decimals = value
-            elif of_asset and attribute == "asset" and value:
+            elif of_asset and attribute == "asset" and value and type(value) is bytes:  # Events name it by a text.
                 decimals = telling.decimals(value)
             told[name] = written(value, telling, decimals)
             if is_named and value:

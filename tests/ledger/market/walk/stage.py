@@ -431,7 +431,7 @@ def founded(engine: str) -> Stage:
     do([calendar("A"), calendar("B", utc_offset_minutes=600, late=Lateness.MOVE)], "operator")
     do([AgreeLink(b"CSDC", b"CCDC", BOND[:12], 100_000), AgreeLink(b"CCDC", b"CSDC", BOND[:12], 100_000)],
        "csdc", "ccdc")  # fmt: skip
-    if stage.rules_version >= 5:
+    if stage.rules_version >= 5 and type(stage) is Stage:  # The state of a real chain follows from its blocks alone.
         place = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
         stage.version = with_debts(stage.version, place)
     stage.checked, stage.reference, stage.spots = True, copy_into(_reference, stage.version), spots(stage.version)
