@@ -58,6 +58,7 @@ from tests.ledger.market.market_world import (
     in_bulk,
     with_money,
 )
+from tests.ledger.market.test_fails import run
 from tests.ledger.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, matched, settle, state
 from tests.ledger.market.walk.credit import recount_credit
 from tests.ledger.small_market import altered, copy_into, key
@@ -102,7 +103,7 @@ def test_a_trade_that_fails_keeps_its_credit_until_it_is_cancelled_or_expires(wo
     assert (state(world, one.id).reason, figures(world, "credit")[1]) == (IsoReason.LACK, 5_000)
     cancel(world, one)
     assert figures(world, "credit")[1] == 3_000
-    world.wait_until(at(TODAY + 30))
+    run(world, at(TODAY + 30))
     assert (state(world, other.id).processing, figures(world, "credit")[1]) == (Processing.CANCELLED, 0)
 
 
@@ -398,7 +399,7 @@ def test_a_busy_market_adds_up_in_the_core_as_in_python(world: World) -> None:
         if number % 20 == 19:
             checked(world, ALICE, BOND, 50)
             world.wait_until(world.now_ms + DAY_MS)
-    world.wait_until(world.now_ms + 40 * DAY_MS)
+    run(world, world.now_ms + 40 * DAY_MS)
     assert min(met["ok"] // 10, met["over_limit"]) > 20, met
     assert not any(line.used for line in lines_of(world))
     assert not any(world.holding(name, asset).locked for name in people for asset in (BOND, CASH))

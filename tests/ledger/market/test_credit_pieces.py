@@ -9,6 +9,7 @@ from p2pledger.primitives.market.credit import CommitUnits, LimitKind, ReserveUn
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, part_id
 from tests.ledger.market.credit_world import ALICE, BOB, CAROL, SSE, figures, grant, sale, two_venues
 from tests.ledger.market.market_world import BOND, CASH, World, account
+from tests.ledger.market.test_fails import run
 from tests.ledger.market.trading import TODAY, at, settle
 
 
@@ -38,7 +39,7 @@ def test_allocations_count_against_the_limits_of_the_block_until_each_settles(wo
     world.wait_until(at(TODAY + 1))
     assert figures(world, "credit") == (200_000, 4_000, 10_000, 6_000)
     assert (world.holding("alice", BOND), world.free("carol", BOND)) == (Holding(0, 400), 1_600)
-    world.wait_until(at(TODAY + 30))
+    run(world, at(TODAY + 30))
     assert (world.holding("alice", BOND), figures(world, "credit")[1]) == (Holding(400, 0), 0)
 
 
