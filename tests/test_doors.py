@@ -11,9 +11,12 @@ from pathlib import Path
 TESTS = Path(__file__).parent
 ALLOWED = {
     "cli/test_market.py": 1,
+    "ledger/market/test_version_differences.py": 1,
     "network/test_hostile.py": 2,
     "network/test_tls.py": 13,
     "network/test_transport.py": 13,
+    "released/recorder/block_log.py": 1,  # These two run inside a released source tree, which cannot change.
+    "released/recorder/scenarios.py": 1,
     "test_exports.py": 1,
 }
 
@@ -24,6 +27,7 @@ def private_accesses(source: str) -> list[str]:
         ast.unparse(node)
         for node in ast.walk(ast.parse(source))
         if isinstance(node, ast.Attribute) and node.attr.startswith("_") and not node.attr.startswith("__")
+        if node.attr not in ("_make", "_replace")  # public methods of named tuples
         if not (isinstance(node.value, ast.Name) and node.value.id in ("self", "cls"))
     ]
 

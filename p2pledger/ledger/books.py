@@ -150,8 +150,9 @@ def _row_of(kind: type[RowT], noted: Noted) -> RowT | None:
 
 
 def _decoded(kind: type[RowT], stored: bytes) -> RowT:
+    decode: Callable[[bytes], RowT] = _DECODERS.get(kind, kind.decode)
     try:
-        return _DECODERS.get(kind, kind.decode)(stored)
+        return decode(stored)
     except (AssertionError, LookupError, TypeError, ValueError) as error:
         if isinstance(error, BrokenState):
             raise

@@ -187,7 +187,7 @@ def test_an_operation_of_the_highest_code_runs_end_to_end(add_give):
     assert outcome.receipt(0).succeeded
     history = history_of(SimpleNamespace(header=head, id=bytes(32)), before, outcome, [columns])
     [entry] = history.entries[BOB]
-    assert (entry[3], events._operation_named(entry[-1])) == (3, "give")
+    assert (entry[3], events._operation_named(entry[-1])) == (3, "give")  # Public events need an index.
     assert len({object_id(code, ALICE, bytes(16)) for code in (127, 128, 255)}) == 3
 
     world.do(denial(127, Give.code), "operator")
