@@ -7,14 +7,17 @@ import pytest
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import NotApplicable
 from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.netting import NettingMode
-from p2pledger.primitives.market.repos import ChangeRepoRate, RepoKind, RollRepo
+from p2pledger.primitives.market.repos import ChangeRepoRate, MoveRepoMargin, RepoKind, RollRepo
 from p2pledger.primitives.text.rates import read_rate
+from tests.ledger.market import test_contracts as contracts
 from tests.ledger.market import test_fails as fails
 from tests.ledger.market import test_repos as repos
-from tests.ledger.market.market_world import BOND, CASH, account
+from tests.ledger.market.market_world import BOND, CASH, account, founded
 from tests.ledger.market.netting import house
 from tests.ledger.market.test_repos import world  # noqa: F401
+from tests.ledger.market.test_servicing import announced, fund
 from tests.ledger.market.trading import TODAY, at
 
 
@@ -83,3 +86,36 @@ def test_an_unpaid_penalty():
     fails.run(market, at(TODAY, 18))
     assert fails.charges(market) == [(0, fails.ALICE, 5_000, "owed")]
     assert [foreseen(market, name, "penalty") for name in ("alice", "bob")] == [{0: -5_000}, {0: 5_000}]
+
+
+def assert_closing_balance(world, day, *names):  # noqa: F811
+    sources = ("repo", "income")
+    expected = [world.free(n, CASH) + sum(sum(foreseen(world, n, each).values()) for each in sources) for n in names]
+    repos.until(world, day)
+    assert expected == [world.free(name, CASH) for name in names]
+
+
+def test_manufactured_income_before_the_record_date(world):  # noqa: F811
+    repos.started(world)
+    fund(world, announced(world, calendar="TARGET"))
+    assert_closing_balance(world, 4, "alice", "bob")
+
+
+def test_cash_margin_returns_with_the_last_repurchase(world):  # noqa: F811
+    repos.started(world)
+    world.do(MoveRepoMargin(repos.ALICE, repos.BOB, CASH, CASH, 500), "alice")
+    assert_closing_balance(world, 4, "alice")
+
+
+def test_a_late_seller_owes_interest_over_the_weekend(world):  # noqa: F811
+    repos.started(world, rate=repos.DAILY, end_day=TODAY + 4)
+    repos.spend(world)
+    repos.until(world, 5)
+    world.do(Transfer(repos.DAVE, repos.ALICE, CASH, 20_000), "dave")
+    assert_closing_balance(world, 7, "alice")
+
+
+def test_an_ended_contract_has_no_flows():
+    market = founded()
+    assert contracts.run(market, contracts.begun(market, contracts.agreed(**contracts.loan()))).ended_ms
+    assert foreseen(market, "alice", "contract") == {}

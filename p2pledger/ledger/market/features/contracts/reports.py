@@ -114,8 +114,8 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
     books = read.books
     keys = (key for account in accounts for key, _ in books.rows(ContractOf, ContractOf.prefix(account)))
     for identifier in sorted({key[33:65] for key in keys}):
-        row = require_contract(books, identifier)
-        if row.ended_ms:
+        row = books.row(ContractRow, ContractRow.key(identifier))
+        if row is None or row.ended_ms:
             continue
         for owed in row.owed:
             yield CashFlow(

@@ -4,25 +4,31 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from p2pledger.ledger.market.conditions.calendars import CalendarRow
+from p2pledger.ledger.market.conditions.corporate_actions import open_actions_of, payment_for, require_action
 from p2pledger.ledger.market.feature import (
     CashFlow,
     Receivable,
     direction,
 )
-from p2pledger.ledger.market.features.repo.cover import pledges_of
+from p2pledger.ledger.market.features.repo.cover import margin_of, pledges_of
 from p2pledger.ledger.market.features.repo.delivery import Delivery
 from p2pledger.ledger.market.features.repo.legs import step, with_late_days
 from p2pledger.ledger.market.features.repo.rows import (
     AgreementOf,
     AgreementRow,
     DebtRow,
+    RepoRow,
     calendar_under,
     debts_under,
     repos_under,
+    require_agreement,
 )
 from p2pledger.ledger.market.features.repo.views import repo_tasks
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.repos import IncomeTo
 from p2pledger.primitives.responses.views import TaskLine
 
 
@@ -55,20 +61,46 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield the remaining legs of open repos, and debts. A repo without an end date has no repurchase yet."""
+    """Yield the remaining legs, margin, income and debts of open repos. One without an end date has no repurchase."""
     books = read.books
     keys = (key for account in accounts for key, _ in books.rows(AgreementOf, AgreementOf.prefix(account)))
     for agreement in sorted({key[33:65] for key in keys}):
         calendar = calendar_under(books, agreement)
-        today = calendar.day_of(read.place.time_ms)
+        today = calendar.business_day_from(calendar.day_of(read.place.time_ms))
+        last_days = []
         for row in repos_under(books, agreement):
-            row = with_late_days(row, today)
+            yield from _manufactured_income(read, calendar, row, accounts)
+            row, day = with_late_days(row, today), 0
             while row.due_day:
                 day, delivery = calendar.business_day_from(max(row.due_day, today)), Delivery()
                 row = step(read.place, row, day, delivery)[-1]
                 for (asset, account), amount in delivery.owned.items():
                     if account in accounts:
                         yield CashFlow(asset, day, amount, "repo")
+            last_days.append(0 if row.is_open else day)
+        if last_days and all(last_days):  # Margin returns with the last repurchase.
+            for pledge in margin_of(books, require_agreement(books, agreement).terms):
+                if pledge.account in accounts:
+                    yield CashFlow(pledge.asset, max(last_days), pledge.units, "repo")
         for debt in debts_under(books, agreement):
             day = 0 if debt.delay.why else calendar.day_of(debt.next_ms)
             yield CashFlow(debt.money, day, direction(accounts, debt.payee, debt.payer) * debt.amount, "repo")
+
+
+def _manufactured_income(
+    read: Reading, calendar: CalendarRow, row: RepoRow, accounts: set[bytes]
+) -> Iterator[CashFlow]:
+    """Yield the announced income of the collateral that is no debt yet.
+
+    Corporate actions count it for today's holder. Under a transfer of title it is the seller's, even if the repo ends
+    before the record date.
+    """
+    if not row.is_running or not (row.passes_title or row.income is IncomeTo.BUYER):
+        return
+    payer, payee = (row.buyer, row.seller) if row.passes_title else (row.seller, row.buyer)
+    for identifier in open_actions_of(read.books, row.asset):
+        action, last_day = require_action(read.books, identifier), row.roll_to or row.end_day
+        has_ended = not row.passes_title and last_day and calendar.settlement_ms(last_day) < action.record_ms
+        if action.terms.kind is not ActionKind.REDEMPTION and row.noted_ms < action.record_ms and not has_ended:
+            amount = direction(accounts, payee, payer) * payment_for(action.terms, row.units)
+            yield CashFlow(action.terms.money, calendar.day_of(action.pay_ms), amount, "repo")
