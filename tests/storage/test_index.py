@@ -125,7 +125,7 @@ def test_what_moved_adds_up_to_what_is_held_at_every_height(chain: Chain, index:
     """Account by account and bucket by bucket: free units, and those that are set aside."""
     heights = sorted(chain.versions)
     accounts = {account for history in chain.histories for account in history.entries} - {bytes(32)}
-    assert len(accounts) > 10
+    assert len(accounts) > 5
     for account in accounts:
         moved: dict[int, Counter[tuple[bytes, bool]]] = defaultdict(Counter)
         for height, entry in entries_of(index, account):

@@ -38,9 +38,12 @@ def check_orders(version: Readable) -> list[str]:
             f"{len(listed ^ set(over))} rows lie over something without being listed, or the other way round"
         )
 
+    expiring = {identifier for identifier, order in books.rows(OrderRow) if order.expires_ms}
     waited: dict[tuple[bytes, bytes, Spot], int] = {}
     for key, row in over.items():
         account, asset = key[:32], key[32:48]
+        if key[48:] in expiring:  # It may have lapsed while its task waits in a backlog, and a state has no time.
+            continue
         for item in row.attached:
             # For any asset an order waits for proceeds alone; and what it waits for in a settlement may have settled.
             if asset != EVERY_ASSET and item.spot.bucket is not Bucket.SETTLING:
