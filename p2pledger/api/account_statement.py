@@ -27,11 +27,10 @@ from p2pledger.api.index import earlier, index_of
 from p2pledger.api.ledger import Ledger, all_decimals
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.history import Moment
 from p2pledger.primitives.responses.obligations import ObligationLine
-from p2pledger.primitives.responses.views import EncumbrancerNames, PositionLine
+from p2pledger.primitives.responses.views import PositionLine
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.typed_times import read_day
 
@@ -54,10 +53,10 @@ _KEEPERS: Final = {
     "escrowed": "escrow",
     "pending": "payment",
     "paid_in": "corporate action",
-    "pledged": "contract",
+    "pledged": "pledge",
     "committed": "venue position",
 }
-"""The usual holder of the units in each bucket, for objects whose kind the node cannot tell."""
+"""The usual holder of the units in each bucket, for objects that the positions of the account do not show."""
 _TABLES: Final = """
 CREATE TABLE lines (
     number INTEGER PRIMARY KEY, account BLOB, asset TEXT, bucket TEXT, height INTEGER, time_ms INTEGER, what TEXT,
@@ -71,10 +70,11 @@ ON CONFLICT DO UPDATE SET name = CASE name WHEN excluded.name THEN name ELSE '' 
 """
 """A transaction that changes several dealings is called after none."""
 _UNNAMED: Final = """
-SELECT DISTINCT dealing FROM lines LEFT JOIN names USING (dealing)
-WHERE name IS NULL AND bucket = ? AND otherwise = ? || ' ' || substr(dealing, 1, 8)
+SELECT account, dealing, min(height - (amount LIKE '-%')) FROM lines LEFT JOIN names USING (dealing)
+WHERE name IS NULL AND bucket IN ('escrowed', 'paid_in', 'pledged') AND otherwise LIKE '% ' || substr(dealing, 1, 8)
+GROUP BY account, dealing
 """
-_MAX_REFERENCES: Final = 1_000
+"""Unnamed encumbrances in the buckets that several features share, each with a height at which it held units."""
 _LINES: Final = """
 SELECT account, asset, bucket, height, time_ms, what, coalesce(name, otherwise), counterparty, amount, id
 FROM lines LEFT JOIN names USING (dealing) ORDER BY account, asset, number
@@ -270,23 +270,17 @@ async def _gather(
 
 
 async def _name_encumbrances(client: Client, file: sqlite3.Connection) -> None:
-    """Ask the node for the kind of object behind each encumbrance that so far has only the usual word of its bucket."""
-    for bucket, usual in _KEEPERS.items():
-        unnamed = [reference for (reference,) in file.execute(_UNNAMED, (bucket, usual))]
-        for start in range(0, len(unnamed), _MAX_REFERENCES):
-            page = unnamed[start : start + _MAX_REFERENCES]
-            asked = int(Bucket[bucket.upper()]), tuple(map(bytes.fromhex, page))
+    """Name the remaining encumbrances after their kind of object, from the positions at the time."""
+    for account, reference, height in file.execute(_UNNAMED).fetchall():
+        async with earlier(client, height) as past:
             try:
-                names = (await client.view(EncumbrancerNames, "encumbrancers", *asked)).statement.names
+                lines = (await past.positions(account)).statement.lines
             except RequestFailed as refusal:
-                if refusal.code != "unknown_view":  # Nodes of earlier releases lack the view.
+                if refusal.code not in ("unknown_account", "not_entitled"):
                     raise
-                return
-            for reference, name in zip(page, names, strict=False):
-                # An object that has left the state is called after its bucket, where other kinds share that.
-                name = name or (usual if bucket == "committed" else bucket.replace("_", " "))
-                if not usual.startswith(name):
-                    file.execute(_ADD_NAME, (reference, f"{name} {reference[:8]}"))
+                continue
+        for kind in {part.what for line in lines for part in line.buckets if part.reference.hex() == reference} - {""}:
+            file.execute(_ADD_NAME, (reference, f"{kind} {reference[:8]}"))
 
 
 def _what(event: Moved) -> str:
@@ -303,6 +297,8 @@ def _kept_for(event: Moved, called: Mapping[str, str]) -> str:
     buckets = {event.source_bucket, event.target_bucket}
     if "locked" in buckets:
         return f"controller {called.get(event.reference, event.reference[:16])}"
+    if event.operation == "take_offer":
+        return f"offer {event.reference[:8]}"
     reference = bytes.fromhex(event.reference)
     if reference[16:].startswith(b"netting "):  # It is a market's name, and "netting cycle" or "netting cover".
         return " of ".join(part.rstrip(b"\0").decode(errors="replace") for part in (reference[16:], reference[:16]))

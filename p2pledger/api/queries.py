@@ -418,12 +418,20 @@ class Questions(Connection):
     @checked
     async def contracts(self, party: Account) -> Viewed[Contracts]:
         """The contracts of a party's accounts that have not ended, the next to be due first, up to 1,000."""
-        return await self.view(Contracts, "contracts", party)
+        return await self._contracts("contracts", party)
 
     @checked
     async def contract(self, contract: Reference) -> Viewed[Contracts]:
         """One contract, ended or not."""
-        return await self.view(Contracts, "contract", contract)
+        return await self._contracts("contract", contract)
+
+    async def _contracts(self, name: str, subject: bytes) -> Viewed[Contracts]:
+        try:
+            return await self.view(Contracts, f"{name}_with_progress", subject)
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_view":
+                raise
+        return await self.view(Contracts, name, subject)  # Nodes of earlier releases have only this view.
 
     @checked
     async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:

@@ -71,7 +71,7 @@ def _words(said: Said) -> Words:
 def contract(look: Look, contract: Reference, assume: Annotated[str, within(0, 1_000)] = "") -> ContractAnswer:
     """One contract with its term sheet and what it will pay. ``assume`` gives what is not known yet, such as
     SHIBOR-3M=0.018, parted by commas."""
-    found: Contracts = look.view("contract", contract)
+    found: Contracts = look.view("contract_with_progress", contract)
     [line] = found.lines
     terms = Terms.decode(line.terms)
     sheet = [
@@ -116,7 +116,7 @@ def _flow(event: Event) -> FlowLine:
 
 def contracts(look: Look, who: Account) -> Contracts:
     """The contracts of a party that have not ended, the next to be due first."""
-    found: Contracts = look.view("contracts", who)
+    found: Contracts = look.view("contracts_with_progress", who)
     return found
 
 

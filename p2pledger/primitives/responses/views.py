@@ -635,7 +635,8 @@ class ContractLine:
     """A contract: what was agreed, and how far it has come.
 
     ``terms``, ``state`` and ``progress`` are canonical bytes, for ``p2pledger.contracts``. ``owed`` is overdue.
-    ``next`` says what happens next. Its schedule is that of ``rules_version``, where 0 means version 4.
+    ``next`` says what happens next. Its schedule is that of ``rules_version``, where 0 means version 4. Only the
+    views ``contracts_with_progress`` and ``contract_with_progress`` fill in ``rules_version`` and ``progress``.
     """
 
     contract: bytes
@@ -689,13 +690,6 @@ class Signers:
     """The accounts whose policies the signatures on some operations have to satisfy, as the state is now."""
 
     accounts: tuple[bytes, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class EncumbrancerNames:
-    """For each reference, the kind of object that it names, such as ``repo``; empty if the state has none."""
-
-    names: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)

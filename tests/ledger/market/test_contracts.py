@@ -22,6 +22,7 @@ from p2pledger.ledger.market.reading.access import NoView
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.codec import decode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay
@@ -623,3 +624,13 @@ def test_contracts_of_an_account_in_custody_are_those_of_its_owner() -> None:
     answer = told(world, Contracts, "contracts", alice)
     assert set(answer.accounts) == {alice, low}
     assert [line.other for line in answer.lines] == [low]
+
+
+def test_the_released_view_keeps_its_twelve_fields() -> None:
+    world = founded()
+    begun(world, agreed(**loan()))
+    response = view(world.version, world.place, b"", "contracts", (account("alice"),))
+    _, _, [line] = decode(response, limit_bytes=10**6, what="response")
+    assert len(line) == 12
+    [full] = told(world, Contracts, "contracts_with_progress", account("alice")).lines
+    assert full.rules_version == world.rules_version

@@ -21,16 +21,15 @@ from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.instruments import is_mirror
 from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.conditions.parties import holder_of, party_of
-from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, encumbrances_of, locked_by
+from p2pledger.ledger.market.holdings.buckets import encumbrances_of, locked_by
 from p2pledger.ledger.market.lookup import encumbrancer_of
-from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import NOBODY, register_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.views import (
     Beneficiaries,
     BucketLine,
-    EncumbrancerNames,
     HeldLine,
     Investor,
     InvestorLine,
@@ -133,13 +132,3 @@ def look_through_account(read: Reading, fields: Fields) -> Beneficiaries:
         seen_as or "beneficiaries see their own share",
         tuple(ShareLine(party, read.name(party), amount) for party, amount in shares),
     )
-
-
-def encumbrancers(read: Reading, fields: Fields) -> EncumbrancerNames:
-    """The kind of object behind each reference under which units lie in a bucket."""
-    bucket = Bucket(fields.integer("bucket", most=max(Bucket)))
-    if bucket in (Bucket.FREE, Bucket.LOCKED):  # The reference of a lock is an account, whose existence is private.
-        raise NoView("bad_arguments", f"no object holds {bucket.name.lower()} units")
-    references = Fields(listed := fields.array("references", most=PAGE), what="references", count=len(listed))
-    found = [encumbrancer_of(read.books, Spot(bucket, references.binary("reference", 32))) for _ in listed]
-    return EncumbrancerNames(tuple(["" if each is None else each.name for each in found]))

@@ -14,19 +14,17 @@ from p2pledger.ledger.books import Readable
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import View
 from p2pledger.ledger.market.overview import directory, holdings, settled, shortages, tasks
-from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader, Tells
 from p2pledger.ledger.parameters_in_force import spec_in_force
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.primitives.codec import Fields, Value
-from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.responses.views import pack
 from p2pledger.primitives.schema.fields import (
     Account,
     AssetName,
     Blob,
     Number,
-    Reference,
 )
 from p2pledger.primitives.schema.forms import ListOf
 
@@ -41,12 +39,6 @@ _ALL: Final = (
         holdings.look_through_account,
         (Account("reader"), Account("account"), AssetName("asset")),
         Tells.OWN,
-    ),
-    View(
-        "encumbrancers",
-        holdings.encumbrancers,
-        (Number("bucket", 2, max(Bucket)), ListOf("references", Reference("reference"), 1, PAGE)),
-        Tells.NAMED,
     ),
     View("tasks", tasks.tasks, (Account("party"),), Tells.OWN),
     # Parties are public. Their accounts are listed only for readers who may read everything.

@@ -37,6 +37,8 @@ CONTRACTS: Final = Feature(
     views=(
         View("contracts", views.contracts, (Account("party"),), Tells.OWN),
         View("contract", views.contract, (Reference("contract"),), Tells.OWN),
+        View("contracts_with_progress", views.contracts_with_progress, (Account("party"),), Tells.OWN),
+        View("contract_with_progress", views.contract_with_progress, (Reference("contract"),), Tells.OWN),
     ),
     invariants=(check_contracts,),
     encumbrancers=(Encumbrancer("contract", Bucket.PLEDGED, Table.CONTRACTS, key=ContractRow.key),),

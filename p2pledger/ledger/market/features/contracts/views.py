@@ -13,6 +13,7 @@ from p2pledger.ledger.market.features.contracts.rows import (
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import ContractLine, Contracts, UnitsLine
 from p2pledger.primitives.text.amounts import amount_text
@@ -23,6 +24,21 @@ __all__ = ["contract", "contracts", "margin_needs", "needed_by", "untold_text"]
 
 def contracts(read: Reading, fields: Fields) -> Contracts:
     """The contracts of a party's accounts that have not ended, the next to be due first."""
+    return _as_released(contracts_with_progress(read, fields))
+
+
+def contract(read: Reading, fields: Fields) -> Contracts:
+    """One contract, ended or not; told to those who may read one of its sides."""
+    return _as_released(contract_with_progress(read, fields))
+
+
+def _as_released(found: Contracts) -> Contracts:
+    """Clients of released versions refuse a line with more fields. Fields that have their defaults are not encoded."""
+    return replace(found, lines=tuple([replace(line, rules_version=0, progress=b"") for line in found.lines]))
+
+
+def contracts_with_progress(read: Reading, fields: Fields) -> Contracts:
+    """The open contracts of a party, each with the rules version and the progress that a projection needs."""
     accounts = read.accounts_for("the contracts of", fields.binary("party", 32))
     names = {key[33:65] for account in accounts for key, _ in read.books.rows(ContractOf, ContractOf.prefix(account))}
     found = [(name, row) for name in names if (row := _row(read, name)) is not None and not row.ended_ms]
@@ -30,8 +46,8 @@ def contracts(read: Reading, fields: Fields) -> Contracts:
     return Contracts(tuple(accounts), tuple([_line(read, *each) for each in found[:PAGE]]))
 
 
-def contract(read: Reading, fields: Fields) -> Contracts:
-    """One contract, ended or not; told to those who may read one of its sides."""
+def contract_with_progress(read: Reading, fields: Fields) -> Contracts:
+    """One contract, with the rules version and the progress that a projection needs."""
     identifier = fields.binary("contract", 32)
     row = _row(read, identifier)
     if row is None:
