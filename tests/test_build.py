@@ -12,6 +12,8 @@ import pytest
 
 from p2pledger import core
 
+pytestmark = pytest.mark.slow
+
 REPOSITORY = Path(__file__).resolve().parent.parent
 
 
@@ -103,7 +105,6 @@ def examples(page: str) -> list[str]:
     return re.findall(r"^```python\n(.*?)^```$", (REPOSITORY / page).read_text("utf-8"), re.MULTILINE | re.DOTALL)
 
 
-@pytest.mark.slow
 def test_without_a_compiler_it_installs_and_says_that_it_runs_the_reference_core(tmp_path: Path) -> None:
     python = environment(tmp_path / "environment")
     (tmp_path / "source").mkdir()
@@ -113,7 +114,6 @@ def test_without_a_compiler_it_installs_and_says_that_it_runs_the_reference_core
     assert "reference core" in run(python, "-m", "p2pledger", "version").lower()
 
 
-@pytest.mark.slow
 def test_from_a_wheel_the_examples_have_types_and_the_first_one_runs(tmp_path: Path) -> None:
     """A compiled core, without the kernels that take a third of the compiler's time."""
     (tmp_path / "source").mkdir()
@@ -136,7 +136,6 @@ def test_from_a_wheel_the_examples_have_types_and_the_first_one_runs(tmp_path: P
     run(python, "-m", "mypy", "--strict", "--cache-dir", tmp_path / "types", *tmp_path.glob("example_*.py"))
 
 
-@pytest.mark.slow
 def test_from_a_git_url_the_first_example_runs_too(tmp_path: Path) -> None:
     (tmp_path / "source").mkdir()
     source = copy_sources(tmp_path / "source")

@@ -221,6 +221,7 @@ async def test_outcomes_that_are_not_in_memory_are_read_from_the_blocks(tmp_path
     await settle_many(tmp_path, 3_100, 1_000, 3 * PATIENCE_S)
 
 
+@pytest.mark.slow
 async def test_an_index_tells_them_without_the_blocks(tmp_path: Path) -> None:
     await settle_many(tmp_path, 1_100, 1_000, 3 * PATIENCE_S, index=True)
 

@@ -4,8 +4,12 @@ import json
 import subprocess
 import sys
 
+import pytest
+
 from p2pledger import core
 from p2pledger.bench.core import SECTIONS, Amounts, describe, measure
+
+pytestmark = pytest.mark.slow
 
 SMALL = Amounts(rounds=2, accounts=200, scale=0.01)
 

@@ -1,10 +1,13 @@
 """The workload *netting* and the measurement of one cycle, in small."""
 
+import pytest
+
 from p2pledger.bench.cycles import measure
 from p2pledger.bench.settlement_run import Plan, run_plan
 from tests.bench.silent import Silent
 
 
+@pytest.mark.slow
 async def test_cycles_settle_all_that_the_workload_enters() -> None:
     plan = Plan("netting", "fixed:100", seconds=2, warmup_s=0, limit_s=60, validators=1, gateways=1)
     run = await run_plan(plan, Silent())

@@ -1,10 +1,13 @@
 """The workload *credit* with pre-trade checks beside it, in small."""
 
+import pytest
+
 from p2pledger.bench.pretrade import Checker
 from p2pledger.bench.settlement_run import Plan, run_plan
 from tests.bench.silent import Silent
 
 
+@pytest.mark.slow
 async def test_checks_are_answered_while_trades_use_and_free_their_limits() -> None:
     plan = Plan("credit", "fixed:50", seconds=1, warmup_s=0, limit_s=60, validators=1, gateways=1)
     checker = Checker(plan, checks_per_s=2_048)

@@ -52,6 +52,7 @@ def test_a_run_that_told_its_error_is_not_interrupted_while_it_ends(capfd: pytes
     assert capfd.readouterr().err == ""
 
 
+@pytest.mark.slow
 def test_a_worker_whose_reader_is_gone_ends_without_a_traceback() -> None:
     reader, writer = os.pipe()
     os.close(reader)

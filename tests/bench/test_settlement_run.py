@@ -15,6 +15,7 @@ from tests.bench.silent import Silent
 from tests.primitives.samples import header
 
 
+@pytest.mark.slow
 async def test_a_thousand_legs_settle_by_one_operation_and_are_counted_again() -> None:
     plan = Plan("thousand-leg", "fixed:1", seconds=2, warmup_s=0, validators=1, gateways=1)
     run = await run_plan(plan, Silent())
@@ -22,6 +23,7 @@ async def test_a_thousand_legs_settle_by_one_operation_and_are_counted_again() -
     assert (run.submitted, run.committed) == (2, 2)
 
 
+@pytest.mark.slow
 async def test_a_run_follows_its_blocks_and_keeps_its_accounts() -> None:
     plan = Plan("hot-account", "poisson:60", seconds=2, warmup_s=0.5, validators=2, gateways=2, trace=True)
     run = await run_plan(plan, Silent())
@@ -94,6 +96,7 @@ def test_a_slot_fails_where_somebody_waited_through_it_and_no_block_came_to_stay
     assert failed_slots((), [(0.0, 9.0)], 0.5) == 0
 
 
+@pytest.mark.slow
 async def test_slots_in_which_an_engine_rests_have_not_failed() -> None:
     plan = Plan("dvp", "fixed:0.5", seconds=4, warmup_s=1, validators=1, gateways=1, engine="poa")
     run = await run_plan(plan, Silent())

@@ -25,6 +25,8 @@ from p2pledger.node.effects import Stage
 from p2pledger.sim.run import Run
 from p2pledger.sim.scenario import Scenario
 
+pytestmark = pytest.mark.slow
+
 INTERVAL_MS = 1_000
 VALIDATORS = 4
 SEEDS = (1, 2)

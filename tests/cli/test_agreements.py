@@ -5,7 +5,11 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.cli.commands import Command
+
+pytestmark = pytest.mark.slow
 
 Place = tuple[str, str]
 

@@ -9,6 +9,8 @@ import pytest
 
 from tests.cli.commands import Command
 
+pytestmark = pytest.mark.slow
+
 SMALL = ("bench", "finality", "--seconds", 2, "--warmup", 0.5, "--runs", 1, "-n", 2)
 
 

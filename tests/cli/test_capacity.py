@@ -3,10 +3,14 @@
 from datetime import timedelta
 from pathlib import Path
 
+import pytest
+
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.sync import Cluster
 from tests.cli.commands import Command, Done
+
+pytestmark = pytest.mark.slow
 
 BOND = "CND100000017@CSDC"
 VOTED = """least_fee=7 due_per_block=1 block_work=250000 elastic=1 elastic_min_bytes=1000000 elastic_max_bytes=4194304

@@ -39,6 +39,7 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory
 
 
+@pytest.mark.slow
 def test_each_block_can_be_proved_and_checked_far_from_any_node(p2pledger: Command, made: Path, tmp_path: Path) -> None:
     known = load_genesis(made).hash.hex()
     height = 1

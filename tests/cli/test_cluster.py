@@ -15,6 +15,8 @@ from p2pledger.cluster.directory import ClusterState
 from p2pledger.storage.tables import CHAIN_FILE
 from tests.cli.commands import Command, environment
 
+pytestmark = pytest.mark.slow
+
 SHARE = "CNE100000007@CSDC"
 
 

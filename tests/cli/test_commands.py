@@ -39,6 +39,7 @@ def test_every_command_explains_itself() -> None:
         assert "\x1b" not in result.output
 
 
+@pytest.mark.slow
 def test_the_version_is_told_in_words_and_as_json(p2pledger_process: Command) -> None:
     assert p2pledger_process("--version").data == f"p2pledger {__version__}\n"
     told = p2pledger_process("version", "--json").values

@@ -12,6 +12,8 @@ from p2pledger.cli.app import app
 from p2pledger.cluster.remote import Remote
 from tests.cli.commands import Command, environment
 
+pytestmark = pytest.mark.slow
+
 Place = tuple[str, str]
 MONEY = "CNY@ICBC"
 

@@ -41,6 +41,7 @@ def test_the_report_for_programs(p2pledger_process: Command) -> None:
     assert "\x1b" not in done.talk
 
 
+@pytest.mark.slow
 def test_a_killed_validator_comes_back_and_nothing_is_lost(p2pledger: Command) -> None:
     done = p2pledger("demo", "--seconds", 3, "--rate", 50, "--kill", "--json")
     assert done.code == 0, done.talk
@@ -93,6 +94,7 @@ def test_a_delegate_is_killed(p2pledger: Command) -> None:
     assert (done.values["killed"], done.values["committed"]) == ("VENUE-B", 90)
 
 
+@pytest.mark.slow
 def test_a_tape_is_played(p2pledger: Command, tmp_path: Path) -> None:
     (tmp_path / "tape.csv").write_text(
         "ISIN,SecurityDesc,Currency,Date,Time,MinPrice,MaxPrice,TradedVolume,NumberOfTrades\n"
@@ -105,6 +107,7 @@ def test_a_tape_is_played(p2pledger: Command, tmp_path: Path) -> None:
     assert "70 trades of 2 securities" in done.values["input"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
 def test_an_interruption_ends_it_without_orphans(tmp_path: Path, number: signal.Signals, code: int) -> None:
     directory = tmp_path / "ledger"

@@ -2,7 +2,11 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.cli.commands import Command
+
+pytestmark = pytest.mark.slow
 
 SHARE = "CNE100000007@CSDC"
 

@@ -8,6 +8,8 @@ from p2pledger.network.tracing import Timelines
 from p2pledger.server.tracing import TRACE_FILE, read_trace
 from tests.cli.commands import Command
 
+pytestmark = pytest.mark.slow
+
 SHARE = "CNE100000007@CSDC"
 MANIFEST = """
 [network]

@@ -11,6 +11,8 @@ from p2pledger import Cluster
 from p2pledger.ledger.market.features.validators import evidence_view as evidence
 from tests.cli.commands import Command
 
+pytestmark = pytest.mark.slow
+
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 NODE = "nodes/CCDC"
 
@@ -118,7 +120,6 @@ def test_a_node_that_is_behind_has_not_forked(p2pledger: Command, fork: tuple[Pa
     assert "nodes/NAME" in p2pledger("fork", "compare", folder / "a", copy).talk
 
 
-@pytest.mark.slow
 async def test_authorities_are_convicted_by_seals(p2pledger: Command, fork: tuple[Path, dict], tmp_path: Path) -> None:
     await forked(tmp_path, "poa")
     told = p2pledger("fork", "compare", tmp_path / "a" / NODE, tmp_path / "b" / NODE, "--json").values

@@ -84,6 +84,7 @@ def test_a_calendar_knows_its_zone_and_a_refused_day_names_the_next_one(
     assert (nowhere.code, "Did you mean Europe/Berlin?" in nowhere.talk) == (2, True)
 
 
+@pytest.mark.slow
 def test_a_trade_from_its_instruction_to_its_settlement(p2pledger: Command, place: tuple[str, str]) -> None:
     [held] = [
         line for line in p2pledger("holdings", "broker-1", "--json", *place).values["holdings"] if line["asset"] == BOND
@@ -144,6 +145,7 @@ def test_a_trade_from_its_instruction_to_its_settlement(p2pledger: Command, plac
     assert "settling" in p2pledger("positions", "broker-1", *place).data
 
 
+@pytest.mark.slow
 def test_somebody_new_signs_with_his_own_key(p2pledger: Command, place: tuple[str, str]) -> None:
     made = p2pledger("keys", "new", Path(place[1]) / "keys" / "fund.json", "--json").values
     opened = p2pledger(
@@ -184,6 +186,7 @@ def test_who_may_do_what_and_which_rule_says_so(p2pledger: Command, place: tuple
     assert (unknown.code, "Did you mean describe?" in unknown.talk) == (2, True)
 
 
+@pytest.mark.slow
 def test_a_proof_is_checked_far_from_any_node(p2pledger: Command, young_place: tuple[str, str], tmp_path: Path) -> None:
     file = tmp_path / "holding.proof"
     lock = ("market", "lock", "--account", "broker-2", "--asset", SHARE, "--amount", 400, "--controller", "CSDC")
@@ -208,6 +211,7 @@ def test_a_proof_is_checked_far_from_any_node(p2pledger: Command, young_place: t
     assert p2pledger("proof", "verify", tmp_path / "nowhere").code == 2
 
 
+@pytest.mark.slow
 def test_the_other_views_in_words_and_as_json(p2pledger: Command, place: tuple[str, str]) -> None:
     supply = p2pledger("money", "supply", "--json", *place).values
     assert [(line["asset"], line["kind"]) for line in supply["lines"]] == [(CASH, "other")]

@@ -1,8 +1,11 @@
 """Netting by commands."""
 
+import pytest
+
 from tests.cli.commands import Command
 
 
+@pytest.mark.slow
 def test_a_market_is_set_up_and_read(p2pledger: Command, place: tuple[str, str]) -> None:
     def run(line: str, code: int = 0, *more: str) -> dict[str, object]:
         done = p2pledger(*line.split(), *more, *place)

@@ -17,6 +17,8 @@ from p2pledger.sync import Cluster, Ledger
 from tests.cli.commands import Command, Done
 from tests.cluster.test_contracts import loan
 
+pytestmark = pytest.mark.slow
+
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 ASKED = {
     "holdings": ("broker-1",),
@@ -112,7 +114,6 @@ CLEARING = (
 )
 
 
-@pytest.mark.slow
 def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cluster: Cluster) -> None:
     # Reports read files, and messages are XML: their own tests ask them about the past.
     of_nodes = {name for name in with_at(get_command(app)) if not name.startswith(("report ", "message "))}

@@ -57,6 +57,7 @@ def test_votes_as_people_type_them(tmp_path):
             ranking_of(text, options)
 
 
+@pytest.mark.slow
 def test_a_cluster_is_governed(p2pledger, indexed_place, tmp_path):
     def run(*words, code=0):
         done = p2pledger(*words, *indexed_place)

@@ -2,7 +2,11 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.cli.commands import Command
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_network_is_closed_read_by_whom_it_concerns_and_opened_again(

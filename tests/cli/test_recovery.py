@@ -13,6 +13,8 @@ from p2pledger.primitives.names import account_named, asset_id
 from tests.cli.commands import Command
 from tests.cli.test_posted_drafts import BOND, CASH, alone
 
+pytestmark = pytest.mark.slow
+
 MEMBERS = {"CSRC": "regulator", "court": "regulator", "audit": "auditor", "admin": "operator"}
 
 

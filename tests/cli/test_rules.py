@@ -2,8 +2,12 @@
 
 from pathlib import Path
 
+import pytest
+
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.cli.commands import Command
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_version_of_the_rules_from_its_proposal_to_the_nodes(p2pledger: Command, tmp_path: Path) -> None:

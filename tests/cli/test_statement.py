@@ -23,6 +23,8 @@ from p2pledger.sync import Cluster
 from tests.cli.commands import Command
 from tests.reports.conftest import at_noon
 
+pytestmark = pytest.mark.slow
+
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 COMPUTED = "=1+1"
 TODAY = datetime.now(UTC).date()

@@ -17,6 +17,8 @@ from tests.server.grown import grown
 from tests.web.conftest import Web, key_file, served
 from tests.web.market import BOND, CASH, MEMBERS, play
 
+pytestmark = pytest.mark.slow
+
 
 @dataclass(frozen=True)
 class Market:

@@ -11,6 +11,8 @@ from p2pledger.cli.output import table
 from p2pledger.cluster.keyfiles import KeyFile, development_keypair
 from tests.cli.commands import Command
 
+pytestmark = pytest.mark.slow
+
 NAME = "上海 Ωé 😀"
 ESCAPED = r"\u4e0a\u6d77 \u03a9\u00e9 \ud83d\ude00"
 

@@ -11,6 +11,7 @@ from p2pledger.cli.tree import build_app
 from p2pledger.cli.usage import narrowed
 
 
+@pytest.mark.slow
 def test_each_command_is_built_alone() -> None:
     names = list(get_command(app).commands)
     assert "look-through" in names

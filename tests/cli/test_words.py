@@ -13,6 +13,8 @@ from p2pledger.primitives.notation.operations import Names
 from p2pledger.primitives.responses.views import BreakLine, OrderLine, OrderRecord
 from tests.cli.commands import Command
 
+pytestmark = pytest.mark.slow
+
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 
 Place = tuple[str, str]

@@ -8,6 +8,8 @@ from p2pledger import Cluster
 from p2pledger.api.client import RequestFailed
 from p2pledger.cluster.readers import decision
 
+pytestmark = pytest.mark.slow
+
 CASH = "CNY@ICBC"
 
 

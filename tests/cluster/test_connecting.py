@@ -11,6 +11,8 @@ from p2pledger import Cluster, Reason, Refused
 from p2pledger.cluster.supervisor import supervise
 from p2pledger.primitives.errors import InvalidInput
 
+pytestmark = pytest.mark.slow
+
 BOND, MONEY = "CND100000017@CSDC", "CNY@ICBC"
 
 

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from p2pledger.cluster.local import Cluster
 from p2pledger.server.config import load_config
+
+pytestmark = pytest.mark.slow
 
 
 async def test_a_cluster_whose_nodes_know_two_neighbours_settles(tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
 import trio
 
 from p2pledger.cluster.consortium import Consortium, node_directory
@@ -13,6 +14,8 @@ from p2pledger.cluster.processes import NodeProcess
 from p2pledger.network.addressbook import AddressBook
 from p2pledger.server.addresses import ADDRESSES_FILE
 from p2pledger.server.config import load_config, write_config
+
+pytestmark = pytest.mark.slow
 
 NODES = 5
 DEGREE = 3

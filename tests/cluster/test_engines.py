@@ -14,6 +14,8 @@ from p2pledger.primitives.chain.transactions import Operation, SetValidators, Tr
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import asset_id
 
+pytestmark = pytest.mark.slow
+
 SHARE = asset_id("CNE100000007@CSDC")
 EPOCH_BLOCKS = 40
 

@@ -19,6 +19,8 @@ import trio
 from p2pledger import Changed, Cluster, Moved, aio, asset_id, delivery_versus_payment
 from p2pledger.api.client import Client, RequestFailed
 
+pytestmark = pytest.mark.slow
+
 TRADES = int(os.environ.get("EVENTS", "1200")) // 2
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 PATIENCE_S = 600.0
@@ -50,7 +52,6 @@ async def settled(client: Client, cluster: Cluster, count: int) -> set[str]:
     return {outcome.id.hex() for outcome in outcomes}
 
 
-@pytest.mark.slow
 async def test_no_event_is_lost_or_doubled_whatever_is_restarted(tmp_path: Path) -> None:
     directory, notes = tmp_path / "ledger", tmp_path / "notes"
 

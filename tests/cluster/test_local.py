@@ -149,6 +149,7 @@ trio.run(main)
 """
 
 
+@pytest.mark.slow
 def test_no_node_survives_its_parent(tmp_path: Path) -> None:
     """The parent gets no chance to stop anything: SIGKILL."""
     parent = subprocess.Popen([sys.executable, "-c", PARENT, str(tmp_path)], stdout=subprocess.PIPE, text=True)
@@ -209,6 +210,7 @@ async def test_a_node_that_cannot_start_says_why(tmp_path: Path) -> None:
     assert getattr(caught.value, "code", "") == "node_failed"
 
 
+@pytest.mark.slow
 async def test_one_damaged_node_does_not_keep_the_others_from_running(tmp_path: Path) -> None:
     async with Cluster(seed=7, directory=tmp_path):
         pass
@@ -245,6 +247,7 @@ async def test_one_damaged_node_does_not_keep_the_others_from_running(tmp_path: 
             pass
 
 
+@pytest.mark.slow
 async def test_a_node_that_dies_while_the_ledger_is_opened_says_why(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -272,6 +275,7 @@ def test_signals_reach_the_right_process() -> None:
     assert ProcessIdentity(this.pid, this.started + 1).kill(signal.SIGKILL) is False
 
 
+@pytest.mark.slow
 async def test_a_disk_that_takes_nothing_any_more_ends_a_cluster_with_its_own_error(tmp_path: Path) -> None:
     net = tmp_path / "net"
     pids = []

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
+import pytest
 import trio
 
 from p2pledger import Cluster
+
+pytestmark = pytest.mark.slow
 
 CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
 

@@ -12,6 +12,8 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.node import NodeFailed
 from p2pledger.primitives.errors import InvalidInput
 
+pytestmark = pytest.mark.slow
+
 BOND = "CND100000017@CSDC"
 
 

@@ -18,6 +18,8 @@ from tests.cluster.test_local import trade
 from tests.ledger.small_market import header
 from tests.server.small_node import genesis_of
 
+pytestmark = pytest.mark.slow
+
 AHEAD_MS = 5 * 3_600_000
 
 

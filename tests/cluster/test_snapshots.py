@@ -17,6 +17,8 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.snapshots import World, finish, prepare, put_back, remove, snapshots_in, take
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 
+pytestmark = pytest.mark.slow
+
 BOND = "CND100000017@CSDC"
 NODES = ("CCDC", "CSDC", "VENUE-A")
 

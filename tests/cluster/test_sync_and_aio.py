@@ -16,6 +16,8 @@ from p2pledger import Cluster, aio, sync
 from p2pledger.cluster.supervisor import supervise
 from p2pledger.primitives.errors import InvalidInput
 
+pytestmark = pytest.mark.slow
+
 BOND = "CND100000017@CSDC"
 
 SCRIPT = """

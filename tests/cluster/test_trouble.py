@@ -11,6 +11,8 @@ from p2pledger.api.client import CannotConnect, TimedOut
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
 
+pytestmark = pytest.mark.slow
+
 CANNOT_WRITE = r"(chain|votes)\.db cannot be read or written"
 GIFT = ("broker-1", "broker-2", "CND100000017@CSDC", 1)
 

@@ -143,6 +143,7 @@ def run_schedule(
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", [0, 1, *(pytest.param(block, marks=pytest.mark.slow) for block in range(2, 10))])
 def test_two_hundred_schedules_agree_progress_and_rest(block: int) -> None:
     for seed in range(block * 20, block * 20 + 20):

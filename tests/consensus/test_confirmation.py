@@ -228,6 +228,7 @@ def _height(place: Place) -> int:
     return place.height
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "world",
     [{}, {"n": 1, "faulty": 0}, {"n": 3, "faulty": 0}, {"n": 7, "faulty": 2}, {"changing": True},
@@ -354,6 +355,7 @@ def run_schedule(
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["dpos", "poa"])
 @pytest.mark.parametrize("block", range(4))
 def test_random_worlds_agree_and_go_on(engine: str, block: int) -> None:

@@ -120,6 +120,7 @@ def test_a_turn_is_a_slot_that_really_wins_with_the_oldest_row() -> None:
     assert (best.slot, best.proof) == (7, sha256(b"b").digest())
 
 
+@pytest.mark.slow
 def test_winning_starts_the_row_again_and_so_the_rich_wait_too() -> None:
     """Over a long run blocks are shared by stake, and no row wins twice in a row without coin-age."""
     world = ChainWorld("pos", 4, seed=3)

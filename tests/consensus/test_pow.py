@@ -242,6 +242,7 @@ def share_of_a_selfish_miner(power: int, seed: int) -> float:
     return sum(block.header.proposer == villain.key for block in chain) / len(chain)
 
 
+@pytest.mark.slow
 def test_withholding_pays_for_a_large_miner_and_not_for_a_small_one() -> None:
     """With 42 percent it pays (0.54 if it loses all races, says the paper), with 20 percent it costs (0.13)."""
     assert share_of_a_selfish_miner(42, 0) > 0.45

@@ -61,6 +61,7 @@ def run_with_crash(n: int, seed: int, victim: int, crash_at_persist: int | None,
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("n", "victim", "down_ms"), [(4, 0, 1), (4, 1, 2_500), (1, 0, 1), (3, 2, 400)])
 def test_a_crash_after_every_single_write(n: int, victim: int, down_ms: int) -> None:
     writes = run_with_crash(n, 11, victim, None, down_ms).seats[victim].persisted

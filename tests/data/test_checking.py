@@ -12,6 +12,8 @@ from tests.cli.commands import Command
 from tests.data.forking import Walked
 from tests.data.markets import CASH
 
+pytestmark = pytest.mark.slow
+
 Rows = list[dict[str, Any]]
 
 

@@ -12,6 +12,8 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from p2pledger.data.rules import load_rules
 from p2pledger.data.source import Selection, Source
 from p2pledger.data.sql import Limits, Session
@@ -25,6 +27,8 @@ from p2pledger.server.index.past import Past
 from tests.data.forking import Walked
 from tests.data.markets import rebuild_index
 from tests.ledger.market.market_world import BOND, account
+
+pytestmark = pytest.mark.slow
 
 
 def read(past: Past, name: str, selection: Selection | None = None) -> list[dict[str, Any]]:

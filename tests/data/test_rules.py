@@ -24,6 +24,7 @@ sql = "select party, total from register where party like '%华泰柏瑞%' and t
 """
 
 
+@pytest.mark.slow
 def test_each_rule_finds_its_case_and_acknowledgements_outlive_the_index(
     p2pledger: Command, market: Path, tmp_path: Path
 ) -> None:

@@ -204,6 +204,7 @@ def play(name: object) -> tuple[int, dict[str, Any], str]:
     return done.exit_code, json.loads(done.stdout.splitlines()[-1]), done.stderr
 
 
+@pytest.mark.slow
 def test_a_step_that_differs_is_told_and_fails_the_run(tmp_path: Path) -> None:
     path = tmp_path / "small.toml"
     path.write_text(GOOD.replace('amount = "6"', 'amount = "5"').replace('"5.00"', '"1"'))
@@ -252,6 +253,7 @@ expect = { free = "10000005" }
 """  # noqa: E501
 
 
+@pytest.mark.slow
 def test_a_closed_market_is_judged_with_the_keys_of_its_nodes(tmp_path: Path) -> None:
     path = tmp_path / "closed.toml"
     path.write_text(CLOSED)

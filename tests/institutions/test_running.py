@@ -25,6 +25,8 @@ from p2pledger.server.contacts import host_and_port
 from p2pledger.storage.snapshots import Snapshots
 from tests.institutions.market import PATIENCE_S, Market
 
+pytestmark = pytest.mark.slow
+
 CASH = "EUR@BANK"
 KEEPER = ("--role", "bank", "--role", "depository", "--register", "BANK")
 QUICK = ("--set", "epoch_blocks=4", "--set", "view_timeout_ms=500")
@@ -69,7 +71,6 @@ def votes_of(market: Market, who: str) -> int:
         return votes.execute("SELECT count(*) FROM votes").fetchone()[0]
 
 
-@pytest.mark.slow
 def test_a_validator_joins_and_another_is_restored_with_a_new_key(market: Market) -> None:
     market.init("A", *KEEPER)
     market.init("B", "--role", "bank")
@@ -121,7 +122,6 @@ def test_a_validator_joins_and_another_is_restored_with_a_new_key(market: Market
     assert market.at("D", "verify")["ok"]
 
 
-@pytest.mark.slow
 def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) -> None:
     market.init("A", *KEEPER)
     market.found(["A"], *QUICK)

@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -167,6 +168,7 @@ TestBooks = Books.TestCase
 TestBooks.settings = settings(max_examples=20, stateful_step_count=25)
 
 
+@pytest.mark.slow
 def test_a_long_walk_conserves_every_unit() -> None:
     """Some thousand transactions, in blocks of fifty, each receipt foretold by the bookkeeper."""
     dice, market = random.Random(20170728), founded()

@@ -95,6 +95,7 @@ def something(chain: Chain, dice: random.Random, made: list[tuple[str, bytes]]) 
     return chain.signed(operations, payer, *sorted(signers - {payer}), max_fee=dice.choice((2, 10_000, 10_000)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 3])
 @pytest.mark.parametrize("engine", ENGINES)
 def test_the_second_ledger_has_the_same_rows(engine: str, seed: int) -> None:

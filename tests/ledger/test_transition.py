@@ -255,6 +255,7 @@ def some_restrictions(version: core.Version, dice: random.Random) -> core.Versio
     return altered(version, Table.ACCOUNTS, account(name), Account(Account.decode(row).policy, flags=1).encode())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("implementation", implementations(), ids=lambda module: module.__name__)
 @pytest.mark.parametrize("seed", range(6))
 def test_mixed_blocks_give_in_bulk_what_they_give_in_strict_order(implementation: ModuleType, seed: int) -> None:

@@ -16,6 +16,7 @@ from tests.server.liar import flipped, lying
 from tests.server.small_node import BANK, CASH, genesis_of, node_key
 
 
+@pytest.mark.slow
 async def test_it_checks_a_pruned_node_keeps_little_and_never_goes_back(tmp_path: Path) -> None:
     path = tmp_path / "light.state"
     light = LightClient(GENESIS, path)

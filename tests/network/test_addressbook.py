@@ -324,6 +324,7 @@ def test_who_answers_every_call_displaces_nobody_that_answers_too() -> None:
     assert chosen[False] > 200
 
 
+@pytest.mark.slow
 def test_without_groups_the_same_attack_would_win() -> None:
     """The same numbers from as many groups as there are honest ones fill the book: groups are what protects."""
     book, _ = _attacked(groups=250, sources=250)

@@ -93,6 +93,7 @@ def shares_of(network: SmallNetwork, number: int, name: str) -> int:
 # --- the ordinary day -----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ENGINES)
 def test_trades_handed_to_all_nodes_are_settled_once_and_all_nodes_agree(engine: str) -> None:
     network = founded(engine)
@@ -129,6 +130,7 @@ def test_one_authority_is_a_central_register_and_final_at_once() -> None:
     assert network.settled() == {identifier(trade): b"\0\0\0\0"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ENGINES)
 def test_a_restart_goes_on_from_the_disk_and_a_wiped_one_syncs_without_certificates(engine: str) -> None:
     network = founded(engine)
@@ -150,6 +152,7 @@ def test_a_restart_goes_on_from_the_disk_and_a_wiped_one_syncs_without_certifica
     assert not network.peers[2].catching_up
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["pow", "pos"])
 def test_two_parts_that_made_chains_of_their_own_come_together_and_no_trade_is_lost(engine: str) -> None:
     """The lone node follows the heavier chain of the three; what it had told its client is taken back and redone."""
@@ -181,6 +184,7 @@ def test_two_parts_that_made_chains_of_their_own_come_together_and_no_trade_is_l
     assert not network.halted
 
 
+@pytest.mark.slow
 def test_two_parts_that_were_apart_for_longer_than_finality_stop_with_the_alarm() -> None:
     network = founded("pow", finality_depth=4)
     network.cut = {frozenset((one, other)) for one in (0, 1) for other in (2, 3)}
@@ -332,6 +336,7 @@ def test_a_branch_of_another_block_than_the_one_that_was_asked_for_ends_the_sess
     assert [ending.code for _, ending in network.ended] == ["bad_branch"]
 
 
+@pytest.mark.slow
 def test_a_liar_about_its_height_is_believed_until_it_has_to_show_it() -> None:
     network = founded("pow")
     network.receive(0, 1, Status(10**6, bytes(32), 10**6).encode())
@@ -387,6 +392,7 @@ def test_elsewhere_only_known_keys_are_let_in(profile: str) -> None:
     assert peer.admit(Identity(NODE_KEYS[1].public_key, VALIDATOR, "")) is None
 
 
+@pytest.mark.slow
 def test_in_a_public_network_a_transaction_pays_its_fee_and_producers_are_rewarded() -> None:
     network = SmallNetwork(public_genesis())
     target = account_of_key(NODE_KEYS[3].public_key)

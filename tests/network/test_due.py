@@ -86,6 +86,7 @@ def test_a_network_at_rest_wakes_for_what_is_due_and_rests_again(engine: str) ->
     assert network.is_quiet
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["pow", "pos", "dpos"])
 def test_where_blocks_come_anyway_what_is_due_is_done_in_the_next(engine: str) -> None:
     network = network_of(engine)

@@ -69,6 +69,7 @@ def test_proposals_that_nobody_can_vote_for_take_no_place_in_the_chain(network: 
     assert ZERO_HASH not in network.roots()
 
 
+@pytest.mark.slow
 def test_the_disk_is_asked_once_for_batches_that_do_not_exist(
     network: SmallNetwork, monkeypatch: pytest.MonkeyPatch
 ) -> None:

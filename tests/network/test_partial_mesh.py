@@ -148,6 +148,7 @@ def heal(network: SmallNetwork) -> None:
     network.cut.clear()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [2, 20, 120])
 @pytest.mark.parametrize("part", [{4, 5, 6}, {0, 3}, {1, 3, 5}])
 def test_after_a_partition_without_a_quorum_it_goes_on(seconds: int, part: set[int]) -> None:
@@ -199,6 +200,7 @@ def mutated(chance: random.Random, payload: bytes) -> bytes:
             return Payload(0, inner[:16_384]).encode()
 
 
+@pytest.mark.slow
 def test_nothing_that_a_neighbour_sends_stops_a_node_that_relays() -> None:
     """Bytes of a real conversation, changed here and there, plain and inside of payloads."""
     network = SmallNetwork(genesis_of(4), degree=2, edges=ring(4))

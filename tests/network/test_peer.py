@@ -184,6 +184,7 @@ def test_a_full_mempool_says_busy_and_when_to_come_back_and_keeps_its_promises(
 # --- failures -------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_three_of_four_go_on_and_the_fourth_catches_up(network: SmallNetwork) -> None:
     network.crash(3)
     trades = []
@@ -246,6 +247,7 @@ def test_one_liar_about_its_height_makes_nobody_wait(network: SmallNetwork) -> N
     assert network.peers[0].catching_up
 
 
+@pytest.mark.slow
 def test_a_node_that_was_away_for_long_catches_up_from_below_and_keeps_no_old_blocks(network: SmallNetwork) -> None:
     network.crash(3)
     for _ in range(150):

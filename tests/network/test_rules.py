@@ -86,6 +86,7 @@ def test_a_version_comes_with_its_epoch_and_its_operation_succeeds_everywhere(en
     assert not network.halted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["simplex", "poa", "pos"])
 def test_who_has_no_file_follows_also_when_it_joins_later(engine: str) -> None:
     network = network_of(engine)
@@ -104,6 +105,7 @@ def test_who_has_no_file_follows_also_when_it_joins_later(engine: str) -> None:
     assert not network.ended
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["poa", "pos"])
 @pytest.mark.parametrize("early", [(0,), (0, 1)], ids=["one", "half"])
 def test_a_file_that_comes_late_divides_no_chain_on_which_nobody_votes(engine: str, early: tuple[int, ...]) -> None:
@@ -140,6 +142,7 @@ def test_a_node_that_starts_again_may_read_its_file_after_its_blocks() -> None:
     assert len({peer.node.head.entry.id for peer in network.peers}) == 1
 
 
+@pytest.mark.slow
 def test_a_file_that_only_half_of_the_voters_have_stops_nobody() -> None:
     network = network_of("simplex")
     signed = activation(network, 3)
@@ -238,6 +241,7 @@ class MixedNetwork(SmallNetwork):
             super().step(number, event)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
 def test_an_old_program_that_joins_parts_with_nobody_and_stops_where_it_cannot_go_on(engine: str) -> None:
     network = MixedNetwork(network_of(engine).genesis)
@@ -263,6 +267,7 @@ def test_an_old_program_that_joins_parts_with_nobody_and_stops_where_it_cannot_g
     assert versions(network) == {4}
 
 
+@pytest.mark.slow
 def test_an_old_program_on_the_disk_of_a_newer_one_says_why_it_does_not_start() -> None:
     network = MixedNetwork(network_of("simplex").genesis)
     network.found()

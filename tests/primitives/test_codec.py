@@ -57,6 +57,7 @@ def _head(length: int, forms: tuple[tuple[int, bytes, str], ...]) -> bytes:
     return next(head + struct.pack(form, length) for most, head, form in forms if length <= most)
 
 
+@pytest.mark.slow
 @given(values)
 def test_a_value_is_encoded_in_its_shortest_form_and_read_back(value: Value) -> None:
     data = encode(value)

@@ -76,6 +76,7 @@ def reference_reads(data: bytes) -> bool:
     return reader.position == len(data)
 
 
+@pytest.mark.slow
 def test_every_kind_of_field_is_read_by_python_as_by_the_reference() -> None:
     """Those, too, that no operation uses in this combination."""
     rng, read = random.Random(5), Counter[bool]()

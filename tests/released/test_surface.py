@@ -155,6 +155,7 @@ def test_a_breach_of_a_command_is_seen(before: str, now: str, fault: str) -> Non
     assert not list(surface.command_faults("show", described_command(before), described_command(before)))
 
 
+@pytest.mark.slow
 def test_a_module_a_name_and_a_command_that_are_gone_are_named() -> None:
     before = {
         "modules": {"p2pledger.bazaar": {}, "p2pledger": {"Bazaar": {"parameters": None}}},

@@ -9,6 +9,8 @@ from p2pledger.cluster.consortium import MemberPlan
 from p2pledger.sync import Cluster
 from tests.reports.conftest import BOND, CASH, Market, at_noon
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:

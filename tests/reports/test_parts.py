@@ -1,10 +1,13 @@
 """A block trade that is allocated, and settles in part, counts once in every report."""
 
+import pytest
+
 from p2pledger.cluster.consortium import MemberPlan
 from p2pledger.sync import Cluster
 from tests.reports.conftest import BOND, CASH, Market, at_noon
 
 
+@pytest.mark.slow
 def test_what_settled_and_what_is_open_add_up_to_the_block() -> None:
     with Cluster(1, seed=7, index=True, processes=False, members=[MemberPlan("VENUE", ("venue",))]) as cluster:
         market, ledger = Market(cluster.directory, at_noon(cluster)), cluster.ledger()

@@ -11,6 +11,7 @@ from tests.reports.conftest import BOND, CASH, LEI, SHARE, Market
 DAY_S = 86_400
 
 
+@pytest.mark.slow
 def test_the_feed_has_every_way_to_trade_and_nothing_that_failed(market: Market) -> None:
     assert market.lines("report", "feed", of="way venue security quantity price value seller buyer") == [
         ("transfer", "", BOND, "50", "100.25", "5012.50", "broker-1", "broker-2"),

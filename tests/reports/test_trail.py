@@ -92,6 +92,7 @@ def test_damage_is_found(proof: bytes) -> None:
             check_trail(io.BytesIO(data))
 
 
+@pytest.mark.slow
 def test_no_flipped_bit_gives_another_trail_even_under_a_new_sum(proof: bytes) -> None:
     chance, records = random.Random(2), list(read_records(io.BytesIO(proof)))
     genuine, refused = [(step.actions, step.changes) for step in proved_steps(io.BytesIO(proof))], 0

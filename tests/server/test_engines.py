@@ -28,6 +28,8 @@ from tests.server.small_node import (
     signed,
 )
 
+pytestmark = pytest.mark.slow
+
 QUICK = {"slot_ms": 100, "initial_difficulty": 200_000, "max_drift_ms": 2_000}
 
 

@@ -39,6 +39,8 @@ from tests.server.small_node import (
     signed,
 )
 
+pytestmark = pytest.mark.slow
+
 
 async def test_an_index_hears_of_all_blocks_and_goes_on_after_a_restart(tmp_path: Path) -> None:
     genesis = genesis_of(1)

@@ -6,11 +6,14 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.server.small_node import PATIENCE_S, genesis_of, make_directory
 from tests.server.test_process import COMMAND
 from tests.storage.power_cut import Disk, recorded, recording
 
 
+@pytest.mark.slow
 def test_no_power_cut_brings_the_declaration_back_to_a_node_that_may_have_voted(tmp_path: Path) -> None:
     """With it and without its vote log, a key that has voted could vote again."""
     directory = make_directory(tmp_path, genesis_of(1), 0).directory

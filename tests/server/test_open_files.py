@@ -13,6 +13,8 @@ from p2pledger.server.open_files import NEEDED_FILES
 from tests.server.small_node import PATIENCE_S, genesis_of, make_directory
 from tests.server.test_process import COMMAND
 
+pytestmark = pytest.mark.slow
+
 
 def limited(soft: int, hard: int) -> Callable[[], None]:
     return lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))

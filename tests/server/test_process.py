@@ -32,6 +32,8 @@ from tests.server.small_node import (
     signed,
 )
 
+pytestmark = pytest.mark.slow
+
 COMMAND = [sys.executable, "-W", "error", "-m", "p2pledger.server"]
 
 

@@ -47,6 +47,7 @@ def newcomer(root: Path, *peers: PeerAddress, index: int = NEWCOMER) -> ServerCo
     return make_directory(root, GENESIS, index, peers=peers, from_snapshot=True)
 
 
+@pytest.mark.slow
 async def test_a_node_joins_a_pruned_peer_that_the_genesis_does_not_know_and_serves_the_next(tmp_path: Path) -> None:
     async with started(grown(tmp_path, keep_blocks=5)) as validator:
         config = newcomer(tmp_path, address_of(validator))
@@ -119,6 +120,7 @@ async def test_a_snapshot_above_the_limit_is_not_fetched(tmp_path: Path) -> None
             assert not events(config, "state_sync_progress")
 
 
+@pytest.mark.slow
 async def test_cometbft_3878_without_a_snapshot_the_cause_is_named_and_blocks_are_fetched(tmp_path: Path) -> None:
     peer = grown(tmp_path, snapshot_every=999)
     shutil.rmtree(peer.directory / "snapshots")

@@ -86,6 +86,7 @@ def test_a_sale_that_nobody_can_pay_fails_on_the_ledger_too_and_moves_nothing() 
     assert ledger.holdings[f"{BOND}@CSDC", "broker-1"] == UNITS
 
 
+@pytest.mark.slow
 def test_both_ways_lead_to_the_same_holdings_and_differ_in_time() -> None:
     found = compare(7, 10)
     assert found == compare(7, 10)

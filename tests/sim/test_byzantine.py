@@ -13,6 +13,8 @@ from p2pledger.sim.run import Run, run_scenario
 from tests.sim.campaign import calm
 from tests.sim.small_world import SmallWorld
 
+pytestmark = pytest.mark.slow
+
 
 def frames_of(run: Run, name: str, transcript: list[tuple[str, int]]) -> None:
     """Collect (receiver, message type) of every frame that a node sends to others."""

@@ -5,9 +5,13 @@ from __future__ import annotations
 import os
 import signal
 
+import pytest
+
 from p2pledger.sim.campaign import Orders, Progress, campaign
 from p2pledger.sim.evidence import Violation
 from p2pledger.sim.run import run_seed
+
+pytestmark = pytest.mark.slow
 
 
 def live_and_die(seed: int, orders: Orders) -> tuple[tuple[Violation, ...], float]:

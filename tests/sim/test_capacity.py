@@ -37,6 +37,8 @@ from p2pledger.sim.links import Weather
 from p2pledger.sim.market import CASH, Market, Order
 from p2pledger.sim.world import Machine, World
 
+pytestmark = pytest.mark.slow
+
 FIRST = 8_000
 ELASTIC = {
     "elastic": 1,

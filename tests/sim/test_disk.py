@@ -56,6 +56,7 @@ def test_the_disk_keeps_what_a_node_relies_on() -> None:
     check_archive(DiskKeeper)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_the_disk_says_what_the_store_says(seed: int, tmp_path: Path) -> None:
     check_alike(DiskKeeper(), StoreKeeper(tmp_path), seed, 60)

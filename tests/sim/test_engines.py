@@ -5,6 +5,8 @@ import pytest
 from p2pledger.primitives.chain.genesis import ENGINES
 from p2pledger.sim.engines import EngineRun, recount, run_engine, trades
 
+pytestmark = pytest.mark.slow
+
 
 def settle(engine: str, seed: int, number: int) -> EngineRun:
     run = run_engine(engine, seed, number)
@@ -22,7 +24,6 @@ def test_the_engine_decides_nothing_but_who_writes_the_blocks() -> None:
     assert len({run.final_height for run in runs}) > 1
 
 
-@pytest.mark.slow
 def test_two_thousand_trades_under_every_engine() -> None:
     assert len({settle(engine, 1, 2_000).root for engine in ENGINES}) == 1
 

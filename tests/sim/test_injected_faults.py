@@ -11,6 +11,8 @@ from p2pledger.sim.injected_faults import PLANTS
 from p2pledger.sim.run import run_scenario, run_seed
 from p2pledger.sim.scenario import Scenario
 
+pytestmark = pytest.mark.slow
+
 FOUND_BY = {
     ("quorum-too-small", "simplex"): {"agreement", "certificates", "halt"},
     ("send-before-persist", "simplex"): {"disk", "votes"},

@@ -61,6 +61,7 @@ def outcomes(model: Model, states: set[int]) -> set[tuple[int, tuple[tuple[int, 
 # --- the theorem ----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faulty", choices(4, 1), ids=str)
 def test_one_faulty_of_four_breaks_nothing(faulty: tuple[int, ...]) -> None:
     for model in (Model(views=2, faulty=faulty), Model(views=4, faulty=faulty, condensed=True)):
@@ -98,6 +99,7 @@ def test_the_shortest_run_with_two_faulty() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", Rule)
 @pytest.mark.parametrize("condensed", [False, True], ids=["full", "condensed"])
 def test_without_any_of_the_rules_agreement_breaks(rule: Rule, condensed: bool) -> None:
@@ -111,6 +113,7 @@ def test_without_any_of_the_rules_agreement_breaks(rule: Rule, condensed: bool) 
 # --- what keeps the search small ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faulty", [(), (1,), (1, 2)], ids=str)
 def test_every_set_of_votes_can_be_cast_view_by_view(faulty: tuple[int, ...]) -> None:
     views = 2 if faulty else 1
@@ -119,6 +122,7 @@ def test_every_set_of_votes_can_be_cast_view_by_view(faulty: tuple[int, ...]) ->
     assert {votes_of(ordered, state) for state in in_order} == {votes_of(free, state) for state in any_order}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faulty", [(0,), (1,), (2,)], ids=str)
 def test_merging_loses_no_state_and_makes_none_up(faulty: tuple[int, ...]) -> None:
     model = Model(views=2, faulty=faulty)
@@ -164,6 +168,7 @@ def replay(faulty: int, seeds: range, *, forgetful: bool = False) -> Counter[str
     return counts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faulty", range(4))
 def test_real_engines_vote_as_the_model_allows(faulty: int) -> None:
     counts = replay(faulty, range(120))

@@ -29,6 +29,7 @@ SEEDS = {"simplex": 32, "pow": 8, "pos": 8, "dpos": 8, "poa": 8}
 CHUNK = 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("engine", "first"),
     [
@@ -81,6 +82,7 @@ def test_a_calm_network_settles_everything() -> None:
     assert outcome.final_height >= 3
 
 
+@pytest.mark.slow
 def test_a_quorum_one_too_small_breaks_agreement_and_the_checker_says_so() -> None:
     """Three of four are a quorum; with two, an equivocator makes two halves believe different things for good."""
     caught = []
@@ -97,6 +99,7 @@ def test_the_same_attack_fails_against_the_right_quorum() -> None:
         assert not run_scenario(split(seed, quorum=None)).violations
 
 
+@pytest.mark.slow
 def test_a_node_that_was_away_stores_the_blocks_that_it_is_sent() -> None:
     """Found by seeds 8 and 39: blocks that came by sync were called final on a disk that did not hold them."""
     times_us = range(300_000, 2_400_000, 400_000)
@@ -105,6 +108,7 @@ def test_a_node_that_was_away_stores_the_blocks_that_it_is_sent() -> None:
         assert not run_scenario(replace(calm(seed), faults=away, orders=40)).violations
 
 
+@pytest.mark.slow
 def test_an_order_at_two_nodes_is_told_with_the_height_at_which_it_was_executed() -> None:
     """Found by seed 21: a client was told the height of the batch in which its order came the second time."""
     repeated = 0
@@ -179,6 +183,7 @@ congestion_window = true
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 3, 16])
 def test_a_network_around_the_world_settles_and_comes_to_rest(seed: int) -> None:
     """None of these once rested. Where an answer takes longer than the pause between two helps, two nodes helped each

@@ -10,6 +10,8 @@ from typer.testing import CliRunner
 from p2pledger.cli.measurement.sim import app
 from p2pledger.sim.views import measure_views
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("validators", "views"), [(4, 20), (30, 12), (100, 3)])
 def test_finality_takes_three_delays_with_any_number_of_validators(validators: int, views: int) -> None:

@@ -7,12 +7,16 @@ from collections.abc import Iterator, Sequence
 from itertools import count
 from pathlib import Path
 
+import pytest
+
 from p2pledger.node.archive import Recovery
 from p2pledger.primitives.chain.records import Record
 from p2pledger.server.archive import StoreArchive, recovery_of
 from tests.node.archive_contract import check_archive
 from tests.storage.power_cut import Arrived, Disk, traced
 from tests.storage.workload import open_store
+
+pytestmark = pytest.mark.slow
 
 __all__ = ["StoreKeeper"]
 

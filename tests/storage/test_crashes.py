@@ -58,6 +58,7 @@ def go_on(store: Store) -> None:
     assert store.load().height == height + 1
 
 
+@pytest.mark.slow
 def test_kill_at_any_moment_loses_nothing_that_was_acknowledged(tmp_path: Path) -> None:
     chance = random.Random(3)
     acknowledged = 0

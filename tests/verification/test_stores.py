@@ -64,6 +64,7 @@ def rewrite(cluster: Path, table: Table, change: Change) -> None:
     connection.close()
 
 
+@pytest.mark.slow
 def test_an_untouched_store_is_sound(cluster: Path) -> None:
     audit = audited(cluster)
     assert audit.findings == ()

@@ -13,6 +13,8 @@ from p2pledger.storage.store import Store
 from p2pledger.verification.walk import walk
 from tests.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
 
+pytestmark = pytest.mark.slow
+
 EPOCH_BLOCKS = 6
 
 

@@ -10,6 +10,8 @@ import pytest
 
 from tests.web.conftest import Web
 
+pytestmark = pytest.mark.slow
+
 COMMAND = (sys.executable, "-m", "p2pledger")
 
 

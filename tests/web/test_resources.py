@@ -23,6 +23,7 @@ def held(positions: Any) -> dict[str, str]:
     return {line["asset"]: line["total"] for line in positions["lines"]}
 
 
+@pytest.mark.slow
 def test_positions_at_any_height(web: Web, trade: Any) -> None:
     before, after = (web.get(f"parties/broker-1/positions?at={at}") for at in (trade.height - 1, trade.height))
     assert (held(before)[CND], held(before)[CNY]) == ("1000000", "10000000.00")

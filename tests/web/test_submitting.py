@@ -144,6 +144,7 @@ def test_proofs_hold_for_whoever_knows_the_genesis(cluster: Cluster, web: Web) -
     assert check_finality(data, genesis.hash).header.height == 2
 
 
+@pytest.mark.slow
 def test_proofs_hold_in_later_epochs_and_after_a_restore() -> None:
     short = replace(development_parameters("consortium", "simplex", 1), epoch_blocks=8)
     with (

@@ -68,6 +68,7 @@ def wait_for(web: Web, *, is_closed: bool) -> None:
         pass
 
 
+@pytest.mark.slow
 def test_in_a_closed_network_each_reads_what_concerns_him(cluster: Cluster, web: Web, closed: None) -> None:
     one, other, bank = (bearer(web, keypair(cluster, name), name) for name in ("broker-1", "broker-2", "ICBC"))
     done = cluster.ledger("broker-1").transfer("broker-1", "broker-3", CNY, 5).check()

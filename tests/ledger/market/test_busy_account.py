@@ -11,6 +11,8 @@ import hashlib
 import random
 from dataclasses import replace
 
+import pytest
+
 from p2pledger import core
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
@@ -25,6 +27,8 @@ from p2pledger.primitives.names import AssetKind, account_named, asset_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.ledger.small_market import header, key
+
+pytestmark = pytest.mark.slow
 
 TRADES = 20_000
 MEMBERS = tuple(f"member {number}" for number in range(50))

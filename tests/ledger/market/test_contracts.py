@@ -575,6 +575,7 @@ def test_both_sides_see_their_contracts_and_whoever_is_needed_has_a_task() -> No
         told(world, Contracts, "contract", bytes(32))
 
 
+@pytest.mark.slow
 def test_no_terms_and_no_price_stop_the_ledger() -> None:
     """Examples of all types with terms that were changed at random, and prices beyond all reason."""
     chance, world = random.Random(2026), founded()

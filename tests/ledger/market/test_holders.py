@@ -8,7 +8,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions import holders
 from p2pledger.ledger.market.conditions.holders import (
     HolderSum,
     holder_count,
@@ -19,6 +18,7 @@ from p2pledger.ledger.market.conditions.holders import (
     sum_of,
     withdraw,
 )
+from p2pledger.ledger.market.features.instruments import holder_rules
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
@@ -254,11 +254,11 @@ def test_an_order_of_authority_is_counted_and_not_judged(world: World) -> None:
 
 
 def test_counting_has_a_bound(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(holders, "MOST_COUNTED", 1)
+    monkeypatch.setattr(holder_rules, "MOST_COUNTED", 1)
     world.refuse("holder_limit", rules(), "csdc", rule="at most 1 holdings can be counted at once")
-    monkeypatch.setattr(holders, "MOST_COUNTED", 2)
+    monkeypatch.setattr(holder_rules, "MOST_COUNTED", 2)
     world.do(rules(), "csdc")
-    monkeypatch.setattr(holders, "MOST_COUNTED", 1)
+    monkeypatch.setattr(holder_rules, "MOST_COUNTED", 1)
     world.refuse("holder_limit", rules(most_holders=1), "csdc")
     row = world.books.asset(BOND)
     assert row is not None

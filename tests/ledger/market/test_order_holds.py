@@ -62,6 +62,7 @@ def with_orders(books: Books, dice: random.Random) -> None:
         books.put(OrderOver, over_key(subject, dice.choice([BOND, EVERY_ASSET]), identifier), row)
 
 
+@pytest.mark.slow
 def test_one_spot_is_held_as_among_all(world: World) -> None:
     dice, held = random.Random(5), 0
     for _ in range(2_000):

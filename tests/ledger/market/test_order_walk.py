@@ -10,6 +10,8 @@ import random
 from collections import Counter
 from collections.abc import Callable
 
+import pytest
+
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.orders import OrderOver, spots_of
 from p2pledger.ledger.market.features.escrow.invariants import check_escrows
@@ -206,6 +208,7 @@ class Walk:
             assert row.flags == 0
 
 
+@pytest.mark.slow
 def test_no_walk_loses_a_unit_or_leaves_a_trace() -> None:
     """Four seeds; what happened in all of them together, printed where a test fails, is everything that should."""
     outcomes: Counter[tuple[str, str]] = Counter()

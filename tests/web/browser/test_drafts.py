@@ -2,10 +2,14 @@
 
 from pathlib import Path
 
+import pytest
+
 from p2pledger.sync import Cluster
 from tests.web.browser.conftest import Page
 from tests.web.conftest import NAME, Web, key_file, keypair
 from tests.web.market import BOND, CASH, FUND
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_draft_is_uploaded_signed_and_sent(page: Page, market: Cluster, explorer: Web, tmp_path: Path) -> None:

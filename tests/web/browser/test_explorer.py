@@ -10,6 +10,8 @@ from p2pledger.web.app import STATIC
 from tests.web.browser.conftest import Page
 from tests.web.market import BOND, CASH, FUND, MARKUP, SHARE
 
+pytestmark = pytest.mark.slow
+
 PAGES = (
     "",
     "?members",

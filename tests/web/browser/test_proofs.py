@@ -3,6 +3,7 @@
 import random
 from pathlib import Path
 
+import pytest
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.wait import WebDriverWait
 
@@ -35,6 +36,7 @@ def verdict(proof: bytes) -> int | str:
         return "refused"
 
 
+@pytest.mark.slow
 def test_the_page_accepts_and_refuses_the_same_files_as_the_ledger(page: Page) -> None:
     page.open("?proofs")
     good = [
@@ -47,6 +49,7 @@ def test_the_page_accepts_and_refuses_the_same_files_as_the_ledger(page: Page) -
     assert page.driver.execute_async_script(VERDICTS, [file.hex() for file in files], GENESIS.hash.hex()) == expected
 
 
+@pytest.mark.slow
 def test_a_holding_is_proved_over_plain_http_and_saved(page: Page, explorer: Web, tmp_path: Path) -> None:
     page.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
     page.driver.get(f"{page.address.replace('127.0.0.1', NAME)}/?proofs&account=broker-3&asset={CND}")

@@ -17,6 +17,8 @@ from p2pledger.web.launcher import address_in
 from tests.web.browser.conftest import Page, chromium
 from tests.web.conftest import Web
 
+pytestmark = pytest.mark.slow
+
 DEMO = ["demo", "--scenario", "multi_venue_equity"]
 
 

@@ -192,6 +192,7 @@ def test_a_default_leaves_alone_what_is_locked_and_who_is_no_member(mode: Nettin
     assert world.free("alice", CASH) == 500
 
 
+@pytest.mark.slow
 def test_a_broker_fails_with_ten_thousand_open_obligations() -> None:
     dice, others, cover = random.Random(17), PEOPLE[:4], 100_000
     world = house(**{name: {BOND: 10**6, CASH: 10**8} for name in PEOPLE})
