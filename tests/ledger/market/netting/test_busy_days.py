@@ -28,6 +28,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, World, account, with_money
 from tests.ledger.market.netting.house import NET, PEOPLE, SSE, house, join, publish, run, traded
+from tests.ledger.market.test_bonds import live
 from tests.ledger.market.test_servicing import announced, fund
 from tests.ledger.market.trading import TODAY, at, dvp, lock, settle
 from tests.ledger.market.walk.credit import recount_credit
@@ -96,13 +97,14 @@ def test_nothing_is_left_over_after_busy_days(seed: int) -> None:
             world.block(drawn(world, dice), drawn(world, dice), at_ms=at(TODAY + day, hour) + 1_000 * second)
             recount_credit(world.books)
     world.do(quarantine(False), "regulator")
-    for day in (42, 43):
-        run(world, at(TODAY + day, 15))
+    world.checked = world.witnessed = False
+    live(world, TODAY + 43)  # Day by day: a jump of the clock is an outage, which delays expiry.
+    run(world, at(TODAY + 43, 15))
     books = world.books
     recount_credit(books)
     trades = [row for _, row in books.rows(InstructionRow)]
     assert any(row.final.height for row in trades)
-    assert all(row.is_locked or row.by == account("dealer") for row in trades if row.is_open)
+    assert [row for row in trades if row.is_open and not row.is_locked and row.by != account("dealer")] == []
     assert any(row.is_open for row in trades) or not any(row.promised for _, row in books.rows(HolderSum))
     assert not [*check_orders(world.version), *miscounts(books)]
     assert not [row for kind in (Short, Gives, Brings) for row in books.rows(kind)]
