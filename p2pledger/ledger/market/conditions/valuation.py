@@ -55,7 +55,8 @@ class Valuation:
                 row = require_action(self.books, identifier)
                 is_redeemed = row.terms.kind is ActionKind.REDEMPTION and row.status is ActionStatus.PAYING
                 if is_redeemed and row.terms.money == self.money:
-                    return Fraction(row.terms.amount, row.terms.per)
+                    funded = Fraction(row.paid_in, row.total_due) if row.total else 1
+                    return Fraction(row.terms.amount, row.terms.per) * funded
         return None
 
     def worth(self, asset: bytes, units: int, haircut: int = NO_RATE) -> int:

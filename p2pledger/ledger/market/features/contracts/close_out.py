@@ -105,13 +105,13 @@ def value_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: Cont
 def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contract, defaulter: bytes) -> str:
     """End a contract by the default of a side, or dissolve it if ``defaulter`` is empty, and return "".
 
-    If collateral may not pass to the creditor, change nothing and return why. Raise InvalidInput ``not_observed``, also
-    without a change, if a mark, an exchange rate or the price of an eligible asset is missing.
+    If collateral may not pass to the creditor, change nothing and return why. Raise InvalidInput ``not_observed`` if a
+    mark, an exchange rate or the price of an eligible asset is missing; the caller then undoes all changes.
     """
     identifier, today = row.terms.id, calendar_of(books, contract.terms).day_of(place.time_ms)
-    margin = books.row(MarginRow, MarginRow.key(identifier))
+    mark, margin = books.mark(), books.row(MarginRow, MarginRow.key(identifier))
     balance, is_forfeit = _balance(books, row, contract, margin, defaulter, today)
-    balance, _ = with_proceeds(books, row, balance)
+    balance, _, _ = with_proceeds(books, place, row, balance)
     pledged = Counter({(account, asset): amount for account, asset, amount in pledges_of(books, identifier)})
     taken, debts = Counter[tuple[bytes, bytes]](), Counter[tuple[bytes, bytes]]()
     for each in row.owing(place, balance).owed:
@@ -131,7 +131,6 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
                 debts[defaulter, money] -= int(units * price)
     if any(debtor == defaulter and amount > 0 for (debtor, _), amount in debts.items()):
         taken.update({(defaulter, asset): amount for asset, amount in left.items()})
-    mark = books.mark()
     for (account, asset), amount in taken.items():
         try:
             hand_over(books, place, row, asset, account, amount)

@@ -25,7 +25,7 @@ from collections.abc import Sequence
 
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.running import Contract, State
-from p2pledger.ledger.books import Books
+from p2pledger.ledger.books import Books, Mark
 from p2pledger.ledger.market.features.contracts.close_out import wind_up
 from p2pledger.ledger.market.features.contracts.forfeiture import close_out, default, exposure_of
 from p2pledger.ledger.market.features.contracts.lateness import (
@@ -145,7 +145,7 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
         elif contract is None:  # Its debts are unknown, so it must not end.
             raise
         else:  # It was tried to its end when it was agreed, but not with these prices and this calendar.
-            _end_early(books, place, row, row, contract, b"")
+            _end_early(books, place, books.mark(), row, row, contract, b"")
     return cost + cost_of(contract)
 
 
@@ -191,7 +191,8 @@ def _is_prepaid(books: Books, row: ContractRow, contract: Contract) -> bool:
 
 def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
     """Make the open payments, or apply each side's deadlines. Return the cost beyond that of the terms."""
-    amounts, cost = with_proceeds(books, row, row.owed_to_by())
+    mark, unconverted = books.mark(), row.owed
+    amounts, cost, is_assigned = with_proceeds(books, place, row, row.owed_to_by())
     row, calendar = row.owing(place, amounts), calendar_of(books, contract.terms)
     patience = {
         each.account: patience_of(contract.terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks
@@ -213,17 +214,26 @@ def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Cont
         if each.account in late and patience[each.account].is_over and not each.is_stopped
     ]
     row = replace(row, clocks=tuple([replace(each, is_stopped=each.account not in late) for each in row.clocks]))
+    if is_assigned:
+        row = replace(row, owed=unconverted)
     if over:
-        _end_early(books, place, row, charged, contract, over[0] if len(over) == 1 else b"")
+        _end_early(books, place, mark, row, charged, contract, over[0] if len(over) == 1 else b"")
     else:
+        books.back_to(mark)
         wake(books, row.terms.id, replace(row, status=ContractStatus.LATE), place.time_ms + RETRY_MS)
     return cost
 
 
 def _end_early(
-    books: Books, place: BlockContext, row: ContractRow, charged: ContractRow, contract: Contract, defaulter: bytes
+    books: Books,
+    place: BlockContext,
+    mark: Mark,
+    row: ContractRow,
+    charged: ContractRow,
+    contract: Contract,
+    defaulter: bytes,
 ) -> None:
-    """Close out ``charged``, which is the row with its penalties, or record in the row why that has to wait."""
+    """Close out ``charged``, which is the row with its penalties, or go back to the mark and record why it waits."""
     try:
         status, blocked = ContractStatus.LATE, wind_up(books, place, charged, contract, defaulter)
     except InvalidInput as error:
@@ -231,6 +241,7 @@ def _end_early(
             raise
         status, blocked = ContractStatus.UNTOLD, error.what
     if blocked:
+        books.back_to(mark)
         wake(books, row.terms.id, replace(row, status=status, blocked=blocked), place.time_ms + RETRY_MS)
 
 

@@ -6,23 +6,28 @@ from collections import Counter
 from collections.abc import Mapping
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, actions_of, payment_for, require_action
+from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, actions_of, payable, require_action
 from p2pledger.ledger.market.features.contracts.rows import (
     ContractRow,
 )
+from p2pledger.ledger.market.features.obligations.income import assign_unpaid
 from p2pledger.ledger.market.holdings.buckets import Spot, amount_in
-from p2pledger.ledger.rule import require_asset
+from p2pledger.ledger.rule import BlockContext, require_asset
 from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.buckets import Bucket
 
 
-def with_proceeds(books: Books, row: ContractRow, amounts: Mapping[bytes, int]) -> tuple[Counter[bytes], int]:
+def with_proceeds(
+    books: Books, place: BlockContext, row: ContractRow, amounts: Mapping[bytes, int]
+) -> tuple[Counter[bytes], int, bool]:
     """Replace the units of redeemed bonds that the deliverer no longer has with their redemption money.
 
-    ``amounts`` are signed as in ``ContractRow.owed_to_by``. Also return the number of corporate actions read.
+    ``amounts`` are signed as in ``ContractRow.owed_to_by``. If the issuer paid only a part, the deliverer's claim for
+    the rest is assigned to the other side. Also return the number of corporate actions read, and whether a claim was
+    assigned: the caller undoes that unless the contract settles or ends.
     """
-    found, count = Counter(amounts), 0
+    found, count, is_assigned = Counter(amounts), 0, False
     for asset, amount in sorted(amounts.items()):
         if not has_matured(books, asset):
             continue
@@ -34,9 +39,11 @@ def with_proceeds(books: Books, row: ContractRow, amounts: Mapping[bytes, int]) 
             terms = action.terms
             if terms.kind is ActionKind.REDEMPTION and action.status in (ActionStatus.PAYING, ActionStatus.PAID):
                 found[asset] -= sign * missing
-                # ``payment_for`` stops at 64 bits.
-                found[terms.money] += sign * max(payment_for(terms, missing), missing * terms.amount // terms.per)
-    return found, count
+                proceeds = payable(terms, missing)
+                assigned = assign_unpaid(books, place, action, payer, row.other(payer), proceeds)
+                found[terms.money] += sign * (proceeds - assigned)
+                is_assigned |= assigned > 0
+    return found, count, is_assigned
 
 
 def has_matured(books: Books, asset: bytes) -> bool:

@@ -13,9 +13,16 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import open_actions_of, payable, redemption_of
+from p2pledger.ledger.market.conditions.corporate_actions import (
+    ActionRow,
+    open_actions_of,
+    payable,
+    redemption_of,
+    require_action,
+)
 from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.omnibus import credit_customer
+from p2pledger.ledger.market.features.obligations.income import assign_unpaid, awaits_claim
 from p2pledger.ledger.market.features.obligations.rows import (
     Collection,
     Obligation,
@@ -62,7 +69,7 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
         identifier = entry.obligation
         row = claim_income(books, place, identifier, listed(books, identifier))
         if redemption is not None:
-            _convert(books, place, identifier, row, redemption.money, payable(redemption, row.amount))
+            _convert(books, place, identifier, row, require_action(books, redemption.id))
             continue
         amount = min(row.amount, disposable(books, place, asset, debtor))
         if not amount and actions:  # The later obligations may have income to claim.
@@ -83,7 +90,11 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
     return len(batch) * (1 + actions // 8)
 
 
-def _convert(books: Books, place: BlockContext, identifier: bytes, row: Obligation, money: bytes, amount: int) -> None:
-    """Replace a debt in a redeemed bond by a debt of its redemption money."""
+def _convert(books: Books, place: BlockContext, identifier: bytes, row: Obligation, action: ActionRow) -> None:
+    """Replace a debt in a redeemed bond by a debt of its redemption money, less the unpaid part that is assigned."""
+    if awaits_claim(action, row.debtor):
+        return
     reduce(books, identifier, row, row.amount)
-    owe(books, place, row.debtor, row.creditor, money, amount, row.cause, row.reference, row.customer)
+    amount = payable(action.terms, row.amount)
+    amount -= assign_unpaid(books, place, action, row.debtor, row.creditor, amount)
+    owe(books, place, row.debtor, row.creditor, action.terms.money, amount, row.cause, row.reference, row.customer)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, obligation, obligation_id, owe, reduce
 from p2pledger.ledger.rule import BlockContext
 
@@ -11,6 +11,11 @@ from p2pledger.ledger.rule import BlockContext
 def issuer_debt_id(action: ActionRow, holder: bytes) -> bytes:
     """Return the identifier of the issuer's debt to a holder from an underfunded corporate action."""
     return obligation_id(action.terms.by, holder, action.terms.money, DebtCause.INCOME, action.terms.id)
+
+
+def awaits_claim(action: ActionRow, holder: bytes) -> bool:
+    """Return whether an underfunded action is between two batches, and has not reached this holder yet."""
+    return bool(action.total and action.paid_to) and action.status is ActionStatus.PAYING and action.paid_to < holder
 
 
 def assign_unpaid(

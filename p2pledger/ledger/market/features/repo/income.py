@@ -23,7 +23,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
-from p2pledger.ledger.market.features.obligations.income import assign_unpaid
+from p2pledger.ledger.market.features.obligations.income import assign_unpaid, awaits_claim
 from p2pledger.ledger.market.features.repo.deadlines import delayed, retry_ms
 from p2pledger.ledger.market.features.repo.delivery import Delivery
 from p2pledger.ledger.market.features.repo.rows import (
@@ -68,7 +68,8 @@ def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow]) -> li
         is_passed_on = row.is_running and (row.passes_title or row.income is IncomeTo.BUYER)
         for action in actions[before.asset] if is_passed_on else ():
             if action.terms.kind is ActionKind.REDEMPTION:
-                if row.passes_title and action.status in (ActionStatus.PAYING, ActionStatus.PAID):
+                is_paid = action.status in (ActionStatus.PAYING, ActionStatus.PAID)
+                if row.passes_title and is_paid and not awaits_claim(action, row.buyer):
                     proceeds = payment_for(action.terms, before.units)
                     proceeds -= assign_unpaid(books, place, action, row.buyer, row.seller, proceeds)
                     row = replace(row, asset=action.terms.money, units=proceeds, noted_ms=place.time_ms)
