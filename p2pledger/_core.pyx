@@ -185,6 +185,7 @@ cdef extern from "p2l.h" nogil:
     int p2l_movements_next(p2l_movements *walk, p2l_movement *movement)
 
     void p2l_allocations_fail_after(int64_t count)
+    void p2l_allocation_fail_once_after(int64_t count)
     struct p2l_place:
         uint64_t height
         uint64_t replay_window
@@ -1486,3 +1487,8 @@ cdef class Branch(_State):
 def _fail_allocations_after(int64_t count):
     """For tests only: lets every allocation of the C core after the next `count` fail; a negative count ends it."""
     p2l_allocations_fail_after(count)
+
+
+def _fail_one_allocation_after(int64_t count):
+    """For tests only: as `_fail_allocations_after`, but later allocations succeed again."""
+    p2l_allocation_fail_once_after(count)

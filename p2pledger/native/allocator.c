@@ -13,20 +13,41 @@
 #endif
 
 _Atomic int64_t p2l_allocations_left = -1;
+_Atomic int64_t p2l_allocations_left_after_failure;
+static _Atomic uint64_t failures;
 
 void p2l_allocations_fail_after(int64_t count)
 {
+    atomic_store(&p2l_allocations_left_after_failure, 0);
     atomic_store(&p2l_allocations_left, count);
+}
+
+void p2l_allocation_fail_once_after(int64_t count)
+{
+    atomic_store(&p2l_allocations_left_after_failure, -1);
+    atomic_store(&p2l_allocations_left, count);
+}
+
+uint64_t p2l_failed_allocations(void)
+{
+    return atomic_load(&failures);
+}
+
+static void *counted(void *memory, size_t size)
+{
+    if (memory == NULL && size > 0)
+        atomic_fetch_add(&failures, 1);
+    return memory;
 }
 
 void *p2l_allocate(size_t size)
 {
-    return p2l_allocation_fails() ? NULL : malloc(size);
+    return counted(p2l_allocation_fails() ? NULL : malloc(size), size);
 }
 
 void *p2l_reallocate(void *memory, size_t size)
 {
-    return p2l_allocation_fails() ? NULL : realloc(memory, size);
+    return counted(p2l_allocation_fails() ? NULL : realloc(memory, size), size);
 }
 
 enum { SLAB_BYTES = 1 << 16, HUGE_BYTES = 1 << 21 };

@@ -17,8 +17,11 @@
 /* malloc and realloc that tests can make fail. */
 void *p2l_allocate(size_t size);
 void *p2l_reallocate(void *memory, size_t size);
+/* How often these two have failed in the process. A bulk execution during which the count grows ends with P2L_NO_MEMORY.
+ * It must not decline an item for want of memory: only this node would run, and might contain a fault of, the rule in Python. */
+uint64_t p2l_failed_allocations(void);
 /* How many allocations are still to succeed; negative where none is to fail. */
-extern _Atomic int64_t p2l_allocations_left;
+extern _Atomic int64_t p2l_allocations_left, p2l_allocations_left_after_failure;
 
 static inline int p2l_allocation_fails(void)
 {
@@ -26,7 +29,7 @@ static inline int p2l_allocation_fails(void)
         return 0;
     if (atomic_fetch_sub(&p2l_allocations_left, 1) > 0)
         return 0;
-    atomic_store(&p2l_allocations_left, 0);
+    atomic_store(&p2l_allocations_left, atomic_load(&p2l_allocations_left_after_failure));
     return 1;
 }
 

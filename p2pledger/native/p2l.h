@@ -195,6 +195,8 @@ int p2l_cursors_differ(struct p2l_cursor *before, struct p2l_cursor *after, stru
 
 /* For tests only: lets every allocation after the next `count` fail; a negative count ends it. */
 void p2l_allocations_fail_after(int64_t count);
+/* The same, but only one fails. */
+void p2l_allocation_fail_once_after(int64_t count);
 
 /* What one operation of the bulk path moves, as it stands in the scanned bytes (execute.c). Units go from source to target;
  * where both are one account, they go under the controller's lock (code 2), come from there (3), or are set aside for the

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from types import ModuleType
 from typing import Any
 
@@ -33,6 +34,17 @@ def until_it_succeeds(core: ModuleType, work: Callable[[], Any]) -> int:
             core._fail_allocations_after(-1)
         return allowed
     raise AssertionError("never enough")
+
+
+def fail_each_allocation(core: ModuleType, work: Callable[[], Any], count: int) -> None:
+    """Repeats the work with one failed allocation each time. It raises MemoryError, or passes its own checks."""
+    for allowed in range(count):
+        core._fail_one_allocation_after(allowed)
+        try:
+            with suppress(MemoryError):
+                work()
+        finally:
+            core._fail_allocations_after(-1)
 
 
 def test_scans(compiled: ModuleType) -> None:
@@ -110,7 +122,8 @@ def test_many_changes_at_once(compiled: ModuleType) -> None:
             assert parent.scan(b.HOLDINGS) == rows
         roots.add(child.root())
 
-    assert until_it_succeeds(compiled, work) > 100
+    assert (count := until_it_succeeds(compiled, work)) > 100
+    fail_each_allocation(compiled, work, count)
     assert len(roots) == 1
     assert parent.branch().root() == root
     # Hashing goes on without its list.
@@ -210,7 +223,8 @@ def test_rules_judged_in_bulk(compiled: ModuleType) -> None:
         compiled._fail_allocations_after(-1)
         assert branch.root() == whole.root()
 
-    assert until_it_succeeds(compiled, work) > 100
+    assert (count := until_it_succeeds(compiled, work)) > 100
+    fail_each_allocation(compiled, work, count)
 
 
 def test_instructions_entered_in_bulk(compiled: ModuleType) -> None:
@@ -236,7 +250,8 @@ def test_instructions_entered_in_bulk(compiled: ModuleType) -> None:
         compiled._fail_allocations_after(-1)
         assert branch.root() == whole.root()
 
-    assert until_it_succeeds(compiled, work) > 100
+    assert (count := until_it_succeeds(compiled, work)) > 100
+    fail_each_allocation(compiled, work, count)
 
     matched = whole.commit()
     settled = matched.branch()
@@ -245,10 +260,10 @@ def test_instructions_entered_in_bulk(compiled: ModuleType) -> None:
 
     def settle() -> None:
         branch = matched.branch()
-        # Without memory for what it needs to judge, it leaves the rest to the rules.
-        if branch.settle_due(market.height + 2, market.now_ms + DAY_MS, 10**6)[0] < cost:
-            raise MemoryError
+        # Declining for want of memory would let this node alone contain a fault of the rule in Python.
+        assert branch.settle_due(market.height + 2, market.now_ms + DAY_MS, 10**6)[0] == cost
         compiled._fail_allocations_after(-1)
         assert branch.root() == settled.root()
 
-    assert until_it_succeeds(compiled, settle) > 10
+    assert (count := until_it_succeeds(compiled, settle)) > 10
+    fail_each_allocation(compiled, settle, count)

@@ -590,7 +590,7 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
                 uint8_t *codes, uint64_t *collected, struct p2l_written *written, struct p2l_moved *moved,
                 size_t *next)
 {
-    const uint64_t fee = place->fee;
+    const uint64_t fee = place->fee, failed_before = p2l_failed_allocations();
     struct step steps[STEPS_MAX];
     enum { EXPECTED_MAX = 1 << 15 };
     struct execution execution;
@@ -605,7 +605,7 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
     execution.state = state;
     execution.columns = columns;
     execution.place = place;
-    if (place->judges_rules) /* without memory for them they stay undecided */
+    if (place->judges_rules)
         execution.conditions = p2l_conditions_open(state, place->time_ms);
     execution.dealings.conditions = execution.conditions;
     execution.dealings.journal.state = state;
@@ -638,6 +638,8 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
         }
         start += i;
     }
+    if (p2l_failed_allocations() != failed_before)
+        status = P2L_NO_MEMORY;
     if (status == P2L_OK || status == UNDECIDED) {
         status = p2l_books_write(&execution.books, state);
         if (status == P2L_OK)

@@ -3,6 +3,8 @@
 
 #include "market/trades.h"
 
+#include "allocator.h"
+
 /* The first item of the queue, if it is an instruction or a cycle whose time has come. */
 static int next_due(const struct p2l_dealings *dealings, uint8_t key[41])
 {
@@ -34,6 +36,7 @@ static int keep_if(struct p2l_dealings *dealings, int is_done, size_t told)
 int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,
                    struct p2l_moved *moved)
 {
+    const uint64_t failed_before = p2l_failed_allocations();
     uint64_t secret[P2L_SECRET_WORDS] = {0};
     struct p2l_books books = {.secret = secret};
     struct p2l_assets assets = {.secret = secret};
@@ -56,7 +59,7 @@ int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, u
             break;
         moved->cost += cost;
     }
-    status = dealings.journal.status;
+    status = p2l_failed_allocations() != failed_before ? P2L_NO_MEMORY : dealings.journal.status;
     if (status == P2L_OK)
         status = p2l_books_write(&books, state);
     p2l_conditions_close(dealings.conditions);
