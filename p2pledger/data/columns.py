@@ -110,7 +110,7 @@ _MEANINGS: Final = {
         "creditor_account": "that is owed",
         "creditor": "the name of its owner",
         "amount_text": "the exact amount, also beyond 2^64 smallest units, where amount is null",
-        "debt_cause": "market_claim, income, contract, repo, clearing or penalty",
+        "debt_cause": "market_claim, income, contract, repo, clearing, penalty or collateral",
         "cause_id": "the corporate action, contract or other object that caused the debt",
     },
     Kind.AMOUNT: {

@@ -65,7 +65,7 @@ def quarantine(world: World, is_on: bool) -> None:
 
 @pytest.mark.parametrize(
     ("price", "taken", "left"),
-    [("2", 30, {("bob", CASH): 4_000}), ("7", 15, {}), (None, 30, {("bob", CASH): 10_000})],
+    [("2", 30, {("bob", CASH): 4_000}), ("7", 15, {}), (None, 30, {("bob", CASH): 10_000, ("alice", BOND): 30})],
     ids=["too little", "with change", "no price"],
 )
 def test_what_collateral_does_not_cover_stays_owed(price: str | None, taken: int, left: dict[Any, int]) -> None:
@@ -78,6 +78,19 @@ def test_what_collateral_does_not_cover_stays_owed(price: str | None, taken: int
     assert row_of(world, identifier).status is ContractStatus.DEFAULTED
     assert (world.free("bob", BOND), debts(world)) == (1_000 - taken, left)
     assert world.free("bob", CASH) == (0 if left else 500)
+
+
+def test_collateral_without_a_price_returns_when_the_debt_is_paid() -> None:
+    world = founded()
+    pledge(world, short_loan(world), "bob", BOND, 30)
+    live(world, TODAY + 2)
+    world.do(Transfer(account("dave"), account("bob"), CASH, 9_999), "dave")
+    live(world, TODAY + 3)
+    assert (debts(world), world.free("alice", BOND)) == ({("bob", CASH): 1, ("alice", BOND): 30}, 1_030)
+    assert any(each.endswith("when the debt that it secures has ended") for each in tasks(world, "alice"))
+    world.do(Transfer(account("dave"), account("bob"), CASH, 1), "dave")
+    live(world, TODAY + 4)
+    assert (debts(world), world.free("bob", BOND), world.free("alice", CASH)) == ({}, 1_000, 50_000)
 
 
 def test_a_lender_who_misses_a_tranche_is_owed_what_it_has_lent() -> None:

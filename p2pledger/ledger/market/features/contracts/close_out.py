@@ -5,7 +5,8 @@ and an exercise amount that is fixed. Under a margin agreement with a mark, the 
 
     1. Pledged units of the owed asset pay first.
     2. A defaulter's other collateral pays at its published price; change for the last unit is owed back.
-    3. If a debt remains, the defaulter's collateral without a price passes whole, and reduces nothing.
+    3. If a debt remains, the defaulter's collateral without a price passes whole. It reduces nothing, and the creditor
+       owes it back once the debt has ended.
     4. The rest is an obligation, whichever side owes it.
 
 An exchange that fails, such as a forward, lent nothing, and collecting one leg would expose the other side's principal.
@@ -129,7 +130,8 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
                 units = min(left.pop(asset), ceil(debt / price))
                 taken[defaulter, asset] += units
                 debts[defaulter, money] -= int(units * price)
-    if any(debtor == defaulter and amount > 0 for (debtor, _), amount in debts.items()):
+    unpaid = tuple([asset for (debtor, asset), amount in debts.items() if debtor == defaulter and amount > 0])
+    if unpaid:
         taken.update({(defaulter, asset): amount for asset, amount in left.items()})
     for (account, asset), amount in taken.items():
         try:
@@ -144,6 +146,9 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
             owe(books, place, row.other(debtor), debtor, asset, -amount, DebtCause.CONTRACT, identifier)
         elif not is_forfeit:
             owe(books, place, debtor, row.other(debtor), asset, amount, DebtCause.CONTRACT, identifier)
+    for asset, amount in left.items() if unpaid and not is_forfeit else ():
+        creditor = row.other(defaulter)
+        owe(books, place, creditor, defaulter, asset, amount, DebtCause.COLLATERAL, identifier, secures=unpaid)
     return ""
 
 

@@ -29,6 +29,7 @@ from p2pledger.ledger.market.features.obligations.rows import (
     OwedBy,
     claim_income,
     collect_at,
+    is_retained,
     listed,
     owe,
     reduce,
@@ -68,6 +69,8 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
     for _, entry in batch:
         identifier = entry.obligation
         row = claim_income(books, place, identifier, listed(books, identifier))
+        if is_retained(books, row):
+            continue
         if redemption is not None:
             _convert(books, place, identifier, row, require_action(books, redemption.id))
             continue

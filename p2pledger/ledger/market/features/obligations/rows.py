@@ -10,7 +10,12 @@ from enum import IntEnum
 from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import MarketClaim, open_actions_of, require_action
+from p2pledger.ledger.market.conditions.corporate_actions import (
+    MarketClaim,
+    open_actions_of,
+    redemption_of,
+    require_action,
+)
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
@@ -33,6 +38,7 @@ class DebtCause(IntEnum):
     REPO = 3
     CLEARING = 4
     PENALTY = 5
+    COLLATERAL = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +47,8 @@ class Obligation(PartRow):
 
     ``reference`` names the object that caused it. ``customer`` is the beneficiary, if the creditor is an omnibus
     account. ``number`` is its position in the debtor's queue. ``owed`` is the big-endian amount, which may exceed 64
-    bits. Income on the owed units has been claimed for all record dates up to ``noted_ms``.
+    bits. Income on the owed units has been claimed for all record dates up to ``noted_ms``. A debt with the cause
+    COLLATERAL is the return of units that secure the creditor's own debts in the assets ``secures`` (``is_retained``).
     """
 
     table: ClassVar[Table] = Table.OBLIGATIONS
@@ -57,6 +64,7 @@ class Obligation(PartRow):
     number: int
     owed: bytes
     noted_ms: int = 0
+    secures: tuple[bytes, ...] = ()
 
     @property
     def amount(self) -> int:
@@ -127,6 +135,15 @@ def listed(books: Books, identifier: bytes) -> Obligation:
     return row
 
 
+def is_retained(books: Books, row: Obligation) -> bool:
+    """Return whether this is collateral that is not to be returned yet, because a debt that it secures is open."""
+    converted = [terms.money for asset in row.secures if (terms := redemption_of(books, asset))]
+    return any(
+        obligation(books, obligation_id(row.creditor, row.debtor, asset, DebtCause.CONTRACT, row.reference))
+        for asset in (*row.secures, *converted)
+    )
+
+
 def owe(
     books: Books,
     place: BlockContext,
@@ -137,6 +154,8 @@ def owe(
     cause: DebtCause,
     reference: bytes,
     customer: bytes = b"",
+    *,
+    secures: tuple[bytes, ...] = (),
 ) -> None:
     """Record a debt and schedule its collection. For rules version 5 and later; it never refuses.
 
@@ -153,7 +172,9 @@ def owe(
     row = obligation(books, identifier)
     if row is None:
         books.put(Collection, key, replace(queue, count=queue.count + 1, next_number=queue.next_number + 1))
-        row = Obligation(debtor, creditor, asset, cause, reference, customer, place.time_ms, queue.next_number, b"")
+        row = Obligation(
+            debtor, creditor, asset, cause, reference, customer, place.time_ms, queue.next_number, b"", secures=secures
+        )
         books.put(OwedBy, row.queue_key, OwedBy(identifier))
         books.put(OwedTo, OwedTo.key(creditor, asset, identifier), OwedTo())
     else:

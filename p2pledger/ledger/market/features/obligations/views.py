@@ -8,7 +8,7 @@ from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.feature import CashFlow, Receivable, direction
-from p2pledger.ledger.market.features.obligations.rows import Obligation, OwedBy, OwedTo, listed
+from p2pledger.ledger.market.features.obligations.rows import Obligation, OwedBy, OwedTo, is_retained, listed
 from p2pledger.ledger.market.reading.access import PAGE, Reading, optional
 from p2pledger.ledger.tables import PART_KEY_WIDTH
 from p2pledger.primitives.codec import Fields
@@ -62,22 +62,27 @@ def _line(read: Reading, identifier: bytes, row: Obligation) -> ObligationLine:
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield a task for each debt of these accounts, and a notice for each debt to them."""
-    for what, entries in (("pay_obligation", owed_by), ("wait", owed_to)):
+    for entries in (owed_by, owed_to):
         for number, (key, identifier, row) in enumerate(islice(entries(read.books, accounts), _MAX_TASKS + 1)):
             sentence = (
                 f"{read.called(row.debtor)} owes {read.called(row.creditor)} "
                 f"{amount_text(row.amount, read.decimals(row.asset))} {asset_text(row.asset)} since "
                 f"{day_text(row.since_ms // DAY_MS)} ({row.cause.name.lower().replace('_', ' ')})"
             )
+            is_due = entries is owed_by
+            if is_retained(read.books, row):
+                sentence, is_due = sentence + ", to be returned when the debt that it secures has ended", False
             if number == _MAX_TASKS:
                 sentence += "; `p2pledger obligations` lists the others"
-            yield TaskLine(what, identifier, key[1:33], row.since_ms if entries is owed_by else 0, sentence)
+            yield TaskLine(
+                "pay_obligation" if is_due else "wait", identifier, key[1:33], is_due * row.since_ms, sentence
+            )
 
 
 def exposure(read: Reading) -> Iterator[Receivable]:
-    """Yield each obligation as overdue, if the reader may read either of its accounts."""
+    """Yield each obligation as overdue, except retained collateral, if the reader may read either of its accounts."""
     for _, row in read.books.rows(Obligation):
-        if read.scope.may_read_any((row.debtor, row.creditor)):
+        if read.scope.may_read_any((row.debtor, row.creditor)) and not is_retained(read.books, row):
             yield Receivable(row.creditor, row.debtor, row.asset, "overdue", row.amount)
 
 
@@ -85,5 +90,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
     """Yield debts as due today. An overdue claim is listed, but its payment is not counted on."""
     for entries in (owed_by, owed_to):
         for _, _, row in entries(read.books, accounts):
+            if is_retained(read.books, row):
+                continue
             sign = direction(accounts, row.creditor, row.debtor)
             yield CashFlow(row.asset, 0, sign * row.amount, "obligation", is_agreed=sign < 0)
