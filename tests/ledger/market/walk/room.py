@@ -96,6 +96,7 @@ from tests.ledger.market.market_world import (
 )
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk import fails, netting, obligations, repos
+from tests.ledger.market.walk.contract_terms import PRICE, draw_terms
 from tests.ledger.market.walk.credit import draw_credit
 from tests.ledger.market.walk.governance import draw_governance
 from tests.ledger.market.walk.keys import draw_draft, draw_recovery
@@ -160,8 +161,6 @@ def _isins() -> tuple[bytes, ...]:
 
 NEW_ISINS: Final = _isins()
 
-PRICE: Final = "ACME"
-"""What options are about."""
 WEIGHTS: Final = {
     tx.Transfer: 4, tx.Lock: 3, tx.Release: 3, tx.Issue: 4, tx.SetValidators: 3, tx.Report: 3,
     parties.Allocate: 3, parties.RegisterParty: 2,
@@ -771,7 +770,7 @@ class Room:
         return ReopenDay(account("operator"), name, self.pick(closed or [self.today]))
 
     def activate_rules(self) -> Operation:
-        """One that this program does not know: the stage goes on by its own."""
+        """The stage keeps its rules whatever is activated."""
         known = {int.from_bytes(row_key, "big"): row.epoch for row_key, row in self.books.rows(RulesRow)}
         newest = max(self.stage.rules_version, *known, 0)
         spec = self.stage.spec
@@ -1081,9 +1080,12 @@ class Room:
     # Contracts
 
     def agree_contract(self) -> Operation:
-        """A loan of a day or two, or an option on a price that somebody publishes; seldom one that is long past."""
+        """Random terms, a short loan or an option on a published price; seldom one that is long past."""
         one, other = self.two(PEOPLE)
         first = self.today + self.pick((0, 0, 1, 1, -3) if self.one_in(4) else (0, 1))
+        if self.one_in(2):
+            data = draw_terms(self, first, self.pick(("NC", "A", "B")))
+            return contracts.AgreeContract(account(one), account(other), self.salt(), data, (account("auditor"),), 1)
         terms: dict[str, Any] = {
             "statusDate": day_text(first - 1), "currency": asset_text(CASH), "gracePeriod": self.pick(("P0D", "P1D")),
             "maturityDate": day_text(first + self.pick((1, 1, 2, 5))),

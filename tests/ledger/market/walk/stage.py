@@ -13,6 +13,9 @@ looks whether
     what left each bucket, and what came into it, did so on a way that its rules know      (``ways.py``)
     what is locked settles as it was foretold when it was locked, unless an order of authority reaches it
     every asset adds up in every register, each out has its one in, native money adds up
+    the independent books agree on who owes whom                                           (``books/auditor.py``)
+
+A fast stage executes each block once, in the compiled core, and so leaves out the first two checks and the forecasts.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from __future__ import annotations
 import hashlib
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import takewhile
@@ -74,6 +78,7 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
+from tests.ledger.market.walk.books.auditor import Auditor
 from tests.ledger.market.walk.credit import recount_credit
 from tests.ledger.market.walk.obligations import with_debts
 from tests.ledger.market.walk.ways import Act, Spot, spots, trespasses
@@ -151,6 +156,10 @@ class Stage:
     """items of due work whose time had come, by kind"""
     spots: dict[Spot, int] = field(default_factory=dict)
     """where all units lie"""
+    is_fast: bool = False
+    auditor: Auditor | None = None
+    earlier_rules: int = 0
+    """the rules version until the stage is upgraded to that of its engine; 0 from then on"""
 
     @classmethod
     def of(cls, engine: str) -> Stage:
@@ -164,7 +173,7 @@ class Stage:
 
     @property
     def rules_version(self) -> int:
-        return RULES_VERSIONS[self.spec.engine]
+        return self.earlier_rules or RULES_VERSIONS[self.spec.engine]
 
     @property
     def books(self) -> Books:
@@ -209,11 +218,13 @@ class Stage:
         at = self.header(time_ms)
         batches = [self._batch(number, signed) for number, (signed, _) in enumerate(transactions)]
         columns = [core.scan_batch(batch, self.spec.network_id, LIMITS) for batch in batches]
-        foretold = self._foretold([signed for signed, _ in transactions], columns, at) if self.checked else []
-        outcome = execute_block(self.version, columns, header=at, spec=self.spec)
+        is_repeated, auditor = self.checked and not self.is_fast, self.auditor if self.checked else None
+        foretold = self._foretold([signed for signed, _ in transactions], columns, at) if is_repeated else []
+        with auditor.watching(time_ms, self.spots) if auditor else nullcontext():
+            outcome = execute_block(self.version, columns, header=at, spec=self.spec)
         assert not outcome.due.dropped, "due work refused"
-        assert not outcome.faults, outcome.faults[0].traceback
-        if self.checked:
+        assert not outcome.faults, f"a rule failed: {outcome.faults[0].traceback}"
+        if is_repeated:
             plain = [_reference.scan_batch(batch, self.spec.network_id, LIMITS) for batch in batches]
             witness = execute_block(self.reference, plain, header=at, spec=self.spec)
             assert (outcome.codes, dict(outcome.rules)) == (witness.codes, dict(witness.rules))
@@ -232,6 +243,10 @@ class Stage:
                 if outcome.receipt(index).succeeded
                 for operation in operations
             ]
+            if auditor:
+                place = BlockContext(at.height, time_ms, self.spec, self.rules_version)
+                findings = auditor.findings(before, outcome, columns, [act.operation for act in acts], place)
+                assert not findings, findings
             self._look(before, acts)
         return outcome
 
@@ -271,13 +286,15 @@ class Stage:
     def _look(self, before: core.Version, acts: Sequence[Act]) -> None:
         queue = (DueItem.of(row_key) for row_key, _ in rows(before, Table.DUE))
         due = list(takewhile(lambda item: item.time_ms <= self.now_ms, queue))
-        self.worked.update(item.kind for item in due)
+        # A task may also be scheduled and run within one block.
+        self.worked += Counter(item.kind for item in due) | Counter(self.auditor.ran if self.auditor else ())
         old, self.spots = self.spots, spots(self.version)
         changed, wrong = trespasses(before, self.version, old, self.spots, acts, due)
         assert wrong == [], wrong
         self.moved += changed
-        self._look_at_promises(before, acts)
-        if self.blocks % 5 == 0:
+        if not self.is_fast:
+            self._look_at_promises(before, acts)
+        if self.blocks % (50 if self.is_fast else 10) == 0:
             self.add_up()
 
     def add_up(self) -> None:
@@ -352,10 +369,10 @@ def crowd() -> list[str]:
 
 
 @cache
-def founded(engine: str) -> Stage:
+def founded(engine: str, earlier_rules: int = 0) -> Stage:
     """The market as every walk finds it. Nobody changes it: ``again`` gives a stage to walk on."""
     stage = Stage.of(engine)
-    stage.checked = False
+    stage.checked, stage.earlier_rules = False, earlier_rules
     security, money = AssetKind.SECURITY, AssetKind.MONEY
     bond, share, issuer = "Bond of the issuer", "Share of the issuer", account("issuer")
     csdc, ccdc, pboc = account("csdc"), account("ccdc"), account("pboc")

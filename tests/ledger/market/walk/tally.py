@@ -50,8 +50,7 @@ class Tally:
         """Operations that never succeeded, due work that never came, and reasons that never occurred but could."""
         # Parked tasks and detached record dates exist only after a fault, which fails the walk.
         names = [operation_name(kind) for kind in OPERATIONS.values() if kind not in FAULT_OPERATIONS]
-        unseen = DueKind.RECORD_DATE, DueKind.REINDEX_UNMATCHED  # The second needs an upgrade.
-        tasks = [kind.name.lower() for kind in DueKind if kind not in unseen]
+        tasks = [kind.name.lower() for kind in DueKind if kind is not DueKind.RECORD_DATE]
         lacking = [f"operation {name}" for name in names if not self.succeeded[name]]
         lacking += [f"due work {name}" for name in tasks if not self.worked[name]]
         return lacking + [

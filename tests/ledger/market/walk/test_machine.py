@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
 from p2pledger.primitives.schema.forms import Operation
+from tests.ledger.market.walk.rare import complete
 from tests.ledger.market.walk.room import KINDS, SeededDice
 from tests.ledger.market.walk.stage import ENGINES
 from tests.ledger.market.walk.tally import Tally
@@ -103,8 +104,12 @@ class Market(RuleBasedStateMachine):
         self._step(chance, 104, 115)
 
     @rule(chance=CHANCE)
+    def pay_debts_and_retry_tasks(self, chance: int) -> None:
+        self._step(chance, 128, 139)
+
+    @rule(chance=CHANCE)
     def govern_and_recover(self, chance: int) -> None:
-        self._step(chance, 18, 31)
+        self._step(chance, 16, 31)
 
     @rule(chance=CHANCE)
     def do_several_things_at_once(self, chance: int) -> None:
@@ -133,7 +138,8 @@ def test_whatever_everybody_does_the_books_add_up_and_nothing_is_refused_that_wa
     for number in range(SERIES):
         tell(number)
     assert Market.tally.steps >= STEPS
-    # What is rare may not come in so many stories; that it cannot come at all would show in twice as many, too.
+    complete(Market.tally)
+    # A reason without a deliberate draw may need more stories.
     for number in range(SERIES, 2 * SERIES):
         if missing := Market.tally.missing():
             print(f"after {number} series still missing: {', '.join(missing)}")

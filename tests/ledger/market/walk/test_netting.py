@@ -1,5 +1,7 @@
 """A short walk that dwells on netting."""
 
+import pytest
+
 from p2pledger.primitives.market.netting import NETTING_OPERATIONS, CloseCycle, JoinMarket
 from p2pledger.primitives.schema.forms import operation_name
 from tests.ledger.market.walk.room import KINDS, SeededDice
@@ -7,6 +9,7 @@ from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker
 
 
+@pytest.mark.slow
 def test_the_walk_meets_all_of_netting() -> None:
     walker = Walker.on("pos", SeededDice.of(17), Tally())
     for step in range(120):

@@ -6,12 +6,12 @@ from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penal
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.fails import AuthorisePenalties
 from tests.ledger.market.walk import fails
-from tests.ledger.market.walk.walker import ENGINES, SeededDice, Tally, Walker
+from tests.ledger.market.walk.walker import SeededDice, Tally, Walker
 
 
 @pytest.mark.slow
 def test_late_trades_are_watched_and_charged():
-    walker = Walker.on(ENGINES[1], SeededDice.of(3), Tally())
+    walker = Walker.on("pos", SeededDice.of(3), Tally())
     for _ in range(8):
         drawn = fails.draw(walker.room, AuthorisePenalties)
         walker.send([walker.room.transaction(drawn)], walker.room.now_ms)

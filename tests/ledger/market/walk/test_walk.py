@@ -13,6 +13,7 @@ from p2pledger.ledger.tables import Holding, Table, holding_key, lock_key
 from p2pledger.ledger.tables import Lock as LockRow
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from tests.ledger.market.market_world import BOND, account
+from tests.ledger.market.walk.rare import complete
 from tests.ledger.market.walk.stage import ENGINES, Stage, founded
 from tests.ledger.market.walk.walker import walk
 from tests.ledger.market.walk.ways import Act, spots, trespasses
@@ -26,8 +27,9 @@ ALICE, BOB = account("alice"), account("bob")
 @pytest.mark.slow
 def test_a_walk_of_ten_thousand_steps() -> None:
     tally = walk(SEED, STEPS)
-    print(f"\n{tally.table()}")
     assert tally.steps == STEPS
+    complete(tally)
+    print(f"\n{tally.table()}")
     assert tally.missing() == []
 
 

@@ -192,6 +192,9 @@ class _Walked:
                     self._escrow_out(item.reference)
                 case DueKind.RECORD_HOLDERS | DueKind.PAY_HOLDERS:
                     self._holders_paid(item.reference)
+                case DueKind.RESUME_ACTIONS:
+                    for row_key, _ in self.before.rows(OpenAction):
+                        self._holders_paid(row_key[17:49])
                 case DueKind.CONTRACT:
                     self._contract_paid(item.reference)
                 case DueKind.MARGIN:

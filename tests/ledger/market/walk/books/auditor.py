@@ -1,0 +1,94 @@
+"""Independent books of who owes whom, kept from operations, receipts, movements and rows. They call no ledger rule.
+
+The report of a block does not say which scheduled task made a movement, so the auditor wraps the task handlers and
+reads the rows before and after each. It also keeps the books under rules version 4, for the business that is open at an
+upgrade. Findings under that version are its known faults: the books only forget the business concerned.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from copy import copy
+from functools import partial
+
+import pytest
+
+from p2pledger import core
+from p2pledger.ledger import report
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market import agenda
+from p2pledger.ledger.market.feature import Handler
+from p2pledger.ledger.market.features.obligations.rows import Obligation
+from p2pledger.ledger.market.holdings.due import DueKind, next_due_ms
+from p2pledger.ledger.market.holdings.movement import Movement
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.transition import Outcome
+from p2pledger.primitives.schema.forms import Operation
+from tests.ledger.market.walk.books.contracts import Contracts
+from tests.ledger.market.walk.books.debts import Debts
+from tests.ledger.market.walk.books.income import Income
+from tests.ledger.market.walk.books.penalties import Penalties
+from tests.ledger.market.walk.books.records import Block, Task, differences
+from tests.ledger.market.walk.ways import Spot
+
+
+class Auditor:
+    """The books of one stage. ``counts`` says how much they had to check, and ``ran`` has the last block's tasks."""
+
+    def __init__(self, version: core.Version) -> None:
+        self.counts: Counter[str] = Counter()
+        self.ran: list[DueKind] = []
+        self._debts, self._income = Debts(dict(Books(version).rows(Obligation))), Income(self.counts)
+        self._contracts, self._penalties = Contracts(self.counts), Penalties(self.counts)
+        self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in agenda.HANDLERS.items()}
+        self._findings: list[str] = []
+
+    @contextmanager
+    def watching(self, time_ms: int, spots: Mapping[Spot, int]) -> Iterator[None]:
+        """Follow the scheduled tasks of one execution of a block. ``spots`` are the holdings before it."""
+        self.ran.clear()
+        self._income.take_registers(time_ms, spots, self._debts.open.values())
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(agenda, "HANDLERS", self._handlers)
+            yield
+
+    def _run(self, kind: DueKind, handler: Handler, books: Books, place: BlockContext, reference: bytes) -> int:
+        self.ran.append(kind)
+        before = copy(books)
+        before.back_to(books.mark())  # A journal of its own, which stays empty.
+        cost = handler(books, place, reference)
+        was, self._debts.open = self._debts.open, dict(books.rows(Obligation))
+        movements = [each for each in books.told if isinstance(each, Movement)]
+        task = Task(kind, reference, place.time_ms, before, books, movements, differences(was, self._debts.open))
+        self.counts["changes of debts by scheduled tasks"] += len(task.debts)
+        for book in (self._debts, self._income, self._contracts):
+            self._findings += book.task(task)
+        return cost
+
+    def findings(
+        self,
+        before: core.Version,
+        outcome: Outcome,
+        batches: Sequence[core.Columns],
+        operations: Sequence[Operation],
+        place: BlockContext,
+    ) -> list[str]:
+        """Enter the block that was watched, and return a sentence for each fault in it."""
+        after, next_ms = outcome.version, next_due_ms(outcome.version)
+        block = Block(
+            place.time_ms,
+            place.rules_version,
+            Books(before),
+            Books(after),
+            operations,
+            [each.movement for each in report.movements(outcome, batches)],
+            list(report.changed_rows(before, after)),
+            has_backlog=next_ms is not None and next_ms < place.time_ms,
+        )
+        self._contracts.enter(block)
+        for book in (self._debts, self._income, self._penalties):
+            self._findings += book.block(block)
+        found, self._findings = self._findings, []
+        return found if place.rules_version >= 5 else []

@@ -1,0 +1,236 @@
+"""Episodes: a few days of one kind of business, with disturbances at random times.
+
+Single random transactions rarely carry a deal through to its end, and the walk's long pauses are outages, which excuse
+every delay. During an episode the network makes a block at least once an hour, and the walk's other transactions go on
+in those blocks. Any transaction of an episode may be refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+
+from p2pledger.contracts.terms import Terms
+from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Release, Transfer
+from p2pledger.primitives.market import fails
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, Rounding
+from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
+from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin, PublishValue, SecureContract
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
+from p2pledger.primitives.market.money import Quarantine
+from p2pledger.primitives.market.offers import PlaceOffer
+from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.names import AssetKind, asset_text, isin_is_valid
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.rates import read_rate
+from tests.ledger.market.market_world import CASH, DAY_MS, HOUR_MS, account
+from tests.ledger.market.trading import calendar
+from tests.ledger.market.walk import contract_terms
+from tests.ledger.market.walk.room import MINUTE_MS, PEOPLE, Room
+
+MARKET = "DEALS"
+"""The calendar of episodes: open every day, with settlement at 14:00 and the cut-off at 16:00."""
+ISSUER, OPERATOR, VAULT = account("issuer"), account("operator"), account("giant")
+
+Cue = Callable[[], Sequence[Operation]] | int
+"""The operations of a transaction, drawn when it is sent; or the length of an outage, in ms."""
+
+
+@dataclass
+class Episode:
+    """Three parties, a security of their own, and the cues with their times. ``day`` is the first full day."""
+
+    room: Room
+    parties: list[bytes]
+    asset: bytes
+    day: int
+    cues: list[tuple[int, Cue]] = field(default_factory=list)
+    critical_ms: list[int] = field(default_factory=list)
+    """The times at which something falls due. Disturbances begin shortly before one of them."""
+
+    def at(self, days: int, hour: float) -> int:
+        return (self.day + days) * DAY_MS + int(hour * HOUR_MS)
+
+    def send(self, time_ms: int, *operations: Operation) -> None:
+        """Add a transaction; without operations, an empty block. Time 0 is at once."""
+        self.cues.append((time_ms, lambda: operations))
+
+    def period(self) -> tuple[int, int]:
+        """Return the start and end of a disturbance."""
+        start_ms = self.room.pick(self.critical_ms) - self.room.pick((20, 90, 300)) * MINUTE_MS
+        return start_ms, start_ms + self.room.pick((1, 7, 30, 50)) * HOUR_MS
+
+    def trade(self, seller: bytes, buyer: bytes, units: int, settle_day: int) -> list[Operation]:
+        legs, room = (Leg(seller, buyer, self.asset, units), Leg(buyer, seller, CASH, 3 * units)), self.room
+        made = Instruct(seller, room.salt(), Origin.PARTY, buyer, "", room.today, settle_day, MARKET, 0, 2, legs)
+        return [made, Affirm(made.id, buyer, made.digest)]
+
+    def agree(self, terms: dict) -> AgreeContract:
+        agreed = AgreeContract(*self.parties[:2], self.room.salt(), Terms.read(terms).encode(), (), 1)
+        self.send(0, agreed)
+        return agreed
+
+
+Part = Callable[[Episode], None]
+
+
+def draw_episode(room: Room, business: Part | None = None, disturbances: Sequence[Part] | None = None) -> Episode:
+    """Return an episode that begins now. The parts that are not given are drawn."""
+    parties = [account(name) for name in PEOPLE]
+    parties = [parties.pop(room.dice.below(len(parties))) for _ in range(3)]
+    isin = next(text for digit in range(10) if isin_is_valid(text := f"DE1{room.stage.height:08}{digit}"))
+    episode = Episode(room, parties, isin.encode() + b"CSDC", room.today + 1)
+    episode.send(0, calendar(MARKET, weekend=()), Define(episode.asset, AssetKind.SECURITY, 0, ISSUER, "A security"))
+    episode.send(0, Quarantine(account("pboc"), CASH, False, bytes(32)))
+    episode.cues.append((0, lambda: _refunds(room, [*parties, ISSUER])))
+    (business or room.pick(BUSINESSES))(episode)
+    if disturbances is None:
+        disturbances = [room.pick(DISTURBANCES) for _ in range(room.pick((1, 2, 3)))]
+    for disturbance in disturbances:
+        disturbance(episode)
+    episode.cues.sort(key=lambda cue: cue[0])
+    return episode
+
+
+def _refunds(room: Room, parties: Sequence[bytes]) -> list[Operation]:
+    """Share out the money that earlier shortages took."""
+    share = room.books.holding(CASH, VAULT).free // len(parties)
+    return [Transfer(VAULT, who, CASH, share) for who in parties if share]
+
+
+# Business
+
+
+def loan(episode: Episode) -> None:
+    """A loan over three days, with or without collateral and margin."""
+    room = episode.room
+    agreed = episode.agree(contract_terms.loan(room, episode.day, episode.day + 3, MARKET))
+    for side in episode.parties[:2]:
+        if room.one_in(3):
+            asset = room.pick((CASH, episode.asset))
+            episode.send(0, Issue(episode.asset, side, 500), SecureContract(agreed.id, side, asset, 500))
+    if room.one_in(6):
+        episode.send(0, AgreeMargin(agreed.id, CASH, 0, 0, ""))
+    episode.critical_ms += [episode.at(days, 14) for days in (1, 1, 2)]
+    episode.send(episode.at(3, 17))
+
+
+def forward(episode: Episode) -> None:
+    """A forward whose seller has exactly the units, and whose issuer may call the bond before delivery."""
+    room, day = episode.room, episode.day
+    episode.send(0, Issue(episode.asset, episode.parties[1], room.pick((500, 500, 500, 499, 600))))
+    episode.agree(contract_terms.forward(room, day, day, MARKET, episode.asset))
+    if room.one_in(2):
+        kind = ActionKind.REDEMPTION
+        call = AnnounceAction(ISSUER, room.salt(), kind, episode.asset, 1, CASH, 9, day - 1, day, "", Rounding.DOWN)
+        episode.send(0, call)
+        episode.send(0, FundAction(call.id, CASH, room.pick((6_000, 6_000, 1_000))))
+    episode.critical_ms.append(episode.at(0, 14))
+    episode.send(episode.at(2, 17))
+
+
+def income(episode: Episode) -> None:
+    """A chain of sales over a record date, from a seller that may be short, and an issuer that may not pay in full."""
+    room, day, (seller, middle, buyer) = episode.room, episode.day, episode.parties
+    kind, rounding = room.pick((ActionKind.DIVIDEND, ActionKind.INTEREST)), room.pick(list(Rounding))
+    action = AnnounceAction(ISSUER, room.salt(), kind, episode.asset, 4, CASH, 7, day, day + 1, MARKET, rounding)
+    if kind is ActionKind.DIVIDEND:
+        action = replace(action, ex_day=room.pick((0, day)))
+    episode.send(0, Issue(episode.asset, seller, room.pick((99, 99, 30, 100))), Issue(episode.asset, buyer, 10))
+    episode.send(0, action)
+    episode.send(0, FundAction(action.id, CASH, room.pick((500, 500, 77))))
+    for pair in ((seller, middle), (middle, buyer)):
+        episode.cues.append((room.pick((0, 0, episode.at(0, 9))), lambda pair=pair: episode.trade(*pair, 100, day)))
+    episode.send(episode.at(1, room.pick((9, 15))), Issue(episode.asset, seller, 70))
+    episode.critical_ms += [episode.at(1, 0), episode.at(1, 14)]
+    episode.cues.append((episode.at(2, 15), 40 * DAY_MS))  # Past the issuer's grace period, and the action's closing.
+    for _ in range(25):
+        episode.send(episode.at(2, 15))
+
+
+def chain(episode: Episode) -> None:
+    """Two sales of the same units in a market with penalties. The first seller gets them early, late or never."""
+    room, day, (seller, middle, buyer) = episode.room, episode.day, episode.parties
+    venue = account("sse")
+    episode.send(0, fails.SetFailRules(OPERATOR, MARKET, CASH, (venue,), fails.EU_2017_389, (), read_rate("3%"), 400))
+    episode.send(0, PublishValue(venue, asset_text(episode.asset), day, "50"))
+    episode.send(0, *(fails.AuthorisePenalties(who, MARKET, CASH, 10_000) for who in episode.parties))
+    for pair in ((seller, middle), (middle, buyer)):
+        episode.send(0, *episode.trade(*pair, 1_000, day))
+    episode.send(episode.at(0, room.pick((9, 14.5, 15.2, 17))), Issue(episode.asset, seller, 1_000))
+    for minutes in (*range(0, 150, 10), 121, 122, 146, 147, 148):  # A longer pause near a cut-off is an outage.
+        episode.send(episode.at(0, 14) + minutes * MINUTE_MS)
+    episode.critical_ms += [episode.at(0, 14), episode.at(0, 16)]
+
+
+def clawback(episode: Episode) -> None:
+    """A clawback of locked units expires, some are released, and the regulator renews it."""
+    room, (holder, controller, _) = episode.room, episode.parties
+    expires_ms = room.now_ms + 6 * HOUR_MS
+    terms = {"account": holder, "asset": episode.asset, "target": account("auditor")}
+    order = Order(account("regulator"), account("court"), room.salt(), Power.CLAWBACK, expires_ms=expires_ms, **terms)
+    episode.send(0, Issue(episode.asset, holder, 1_000), Lock(holder, episode.asset, 1_000, controller))
+    episode.send(0, order)
+    episode.send(expires_ms + 1, Release(holder, episode.asset, room.pick((1, 300, 1_000)), controller))
+    episode.send(expires_ms + 1, replace(order, salt=room.salt(), expires_ms=expires_ms + HOUR_MS))
+    episode.critical_ms.append(expires_ms)
+
+
+# Disturbances
+
+
+def closure(episode: Episode) -> None:
+    """A day is closed at short notice, and often reopened."""
+    room = episode.room
+    day = room.pick(episode.critical_ms) // DAY_MS
+    closed_ms = day * DAY_MS + room.pick((-15, -15, -5, 9, 15)) * HOUR_MS
+    episode.send(closed_ms, CloseDay(OPERATOR, MARKET, day, "Typhoon"))
+    if not room.one_in(3):
+        episode.send(closed_ms + room.pick((3, 8, 20)) * HOUR_MS, ReopenDay(OPERATOR, MARKET, day))
+
+
+def new_calendar(episode: Episode) -> None:
+    """A day becomes a holiday or the hours change, and later the change is undone."""
+    room, (start_ms, end_ms) = episode.room, episode.period()
+    holiday = {"holidays": (start_ms // DAY_MS + room.pick((-1, 0, 1)),)}
+    change = room.pick((holiday, holiday, {"settlement": 600}, {"cut_off": 985}, {"cut_off": 900}))
+    episode.send(start_ms, calendar(MARKET, weekend=(), **change))
+    episode.send(end_ms, calendar(MARKET, weekend=()))
+
+
+def quarantine(episode: Episode) -> None:
+    for time_ms, is_on in zip(episode.period(), (True, False), strict=True):
+        episode.send(time_ms, Quarantine(account("pboc"), CASH, is_on, bytes(32)))
+
+
+def freeze(episode: Episode) -> None:
+    room, (start_ms, end_ms) = episode.room, episode.period()
+    terms = {"account": room.pick(episode.parties), "asset": room.pick((CASH, episode.asset)), "expires_ms": end_ms}
+    order = Order(account("regulator"), account("court"), room.salt(), Power.FREEZE, **terms)
+    episode.send(start_ms, replace(order, catches_later=room.one_in(2)))
+
+
+def shortage(episode: Episode) -> None:
+    """A party runs out of money, and gets it back later."""
+    room, (start_ms, end_ms) = episode.room, episode.period()
+    who = room.pick((*episode.parties[:2], episode.parties[0], ISSUER))
+    episode.cues.append((start_ms, lambda: [Transfer(who, VAULT, CASH, room.books.holding(CASH, who).free)]))
+    episode.cues.append((end_ms, lambda: _refunds(room, [who])))
+
+
+def backlog(episode: Episode) -> None:
+    """More offers expire just before a critical time than two blocks can clear."""
+    room, who = episode.room, episode.parties[2]
+    expires_ms = room.pick(episode.critical_ms) - 1
+    salts = [bytes((1, number)) + room.salt()[2:] for number in range(100)]
+    offers = [PlaceOffer(who, salt, CASH, 1, episode.asset, 9, 1, expires_ms, b"") for salt in salts]
+    episode.send(expires_ms - MINUTE_MS, *offers)
+
+
+def outage(episode: Episode) -> None:
+    start_ms, end_ms = episode.period()
+    episode.cues.append((start_ms, end_ms - start_ms))
+
+
+BUSINESSES = (loan, loan, forward, income, chain, chain, clawback)
+DISTURBANCES = (closure, new_calendar, quarantine, freeze, shortage, shortage, backlog, outage)

@@ -1,0 +1,156 @@
+"""Deliberate draws for the operations, tasks and reasons that a walk may miss by chance.
+
+After a walk, each one that never occurred is pursued on a fresh stage. Only one that cannot be reached stays missing,
+so a change in the random draws does not fail the walk.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.market import (
+    actions,
+    contracts,
+    drafts,
+    escrow,
+    fails,
+    governance,
+    instructions,
+    links,
+    money,
+    netting,
+    orders,
+    parties,
+    recovery,
+    repos,
+)
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.credit import CommitUnits
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.schema.forms import Operation, operation_name
+from tests.ledger.market.market_world import BOND, DAY_MS, SHARE, account
+from tests.ledger.market.trading import dvp, instruct
+from tests.ledger.market.walk.room import LOOSE, UNKNOWN_ASSET, Room, SeededDice, opening
+from tests.ledger.market.walk.tally import Tally
+from tests.ledger.market.walk.walker import Walker
+
+ALICE, BOB = account("alice"), account("bob")
+_STAGES, _STEPS = 20, 40
+"""The limits of one pursuit."""
+
+Draw = Callable[[Room], list[Operation]]
+
+
+def _kinds(*kinds: type[Operation]) -> Draw:
+    return lambda room: room.drawn(room.pick(kinds))
+
+
+def _trade(room: Room) -> instructions.Instruct:
+    return instruct("alice", dvp(), "bob", trade_day=room.today, settle_day=room.today + 1, salted=room.salt())
+
+
+def _locked(room: Room) -> list[Operation]:
+    made = _trade(room)
+    return [made, instructions.Affirm(made.id, BOB, made.digest), instructions.LockInstruction(made.id, ALICE)]
+
+
+def _order(room: Room, power: orders.Power, **terms: object) -> orders.Order:
+    return orders.Order(account("regulator"), account("court"), room.salt(), power, asset=BOND, **terms)
+
+
+def _seizure(room: Room, **terms: object) -> orders.Order:
+    return _order(room, orders.Power.FORCED_TRANSFER, account=ALICE, target=BOB, **terms)
+
+
+_DRAWS: dict[str, Draw] = {
+    "operation appeal": lambda room: [
+        made := _order(room, orders.Power.FREEZE, account=ALICE, appeal_until_ms=room.now_ms + DAY_MS),
+        orders.Appeal(made.id, ALICE, bytes(32)),
+    ],
+    "operation cancel_recovery": _kinds(recovery.SetRecovery, recovery.CancelRecovery),
+    "operation start_recovery": _kinds(recovery.SetRecovery, recovery.StartRecovery),
+    "operation drop_permission": _kinds(parties.SetPermission, parties.DropPermission),
+    "operation execute_draft": _kinds(drafts.PostDraft, drafts.ExecuteDraft),
+    "due work assess_penalties": _kinds(fails.AuthorisePenalties),
+    "due work collect_penalties": _kinds(fails.AuthorisePenalties),
+    "due work retry_funded": _kinds(fails.AuthorisePenalties),
+    "due work watch_cut_off": _kinds(fails.AuthorisePenalties),
+    "due work default": _kinds(netting.DeclareDefault),
+    "due work guardians": _kinds(recovery.SetRecovery),
+    "due work margin": _kinds(contracts.AgreeMargin),
+    "due work repo_debt": _kinds(repos.OpenRepo, actions.AnnounceAction, actions.FundAction),
+    "due work resume_actions": _kinds(actions.AnnounceAction),
+    "due work return_committed": _kinds(CommitUnits),
+    "due work review_guarantee": _kinds(netting.PostCover),
+    "due work reindex_unmatched": lambda room: [_trade(room)],
+    "reason account_exists": lambda room: [opening(LOOSE[0])],
+    "reason asset_exists": lambda room: [tx.Define(BOND, AssetKind.SECURITY, 0, account("issuer"), "A bond")],
+    "reason unknown_asset": lambda room: [tx.Transfer(ALICE, BOB, UNKNOWN_ASSET, 1)],
+    "reason unknown_register": lambda room: [links.AgreeLink(b"CSDC", b"NONE", BOND[:12], 1)],
+    "reason stake_exists": lambda room: [replace(room.stake(), amount=5)] * 2,
+    "reason is_mirror": lambda room: [
+        links.AgreeLink(b"CSDC", b"CCDC", SHARE[:12], 9),
+        links.Cross(ALICE, SHARE, b"CCDC", 1, room.salt()),
+    ],
+    "reason not_matched": lambda room: [made := _trade(room), instructions.LockInstruction(made.id, ALICE)],
+    "reason irrevocable": lambda room: [*(made := _locked(room)), instructions.Cancel(made[0].id, ALICE)],
+    "reason out_of_reach": lambda room: [*_locked(room), _seizure(room, consumes=(Bucket.SETTLING,))],
+    "reason order_short": lambda room: [_seizure(room, quantity=10**9)],
+    "reason second_approver": lambda room: [replace(_seizure(room), approver=account("regulator"))],
+    "reason order_too_wide": lambda room: [
+        _order(room, orders.Power.PARTIAL_FREEZE, party=account("giant"), quantity=5, catches_later=True)
+    ],
+    "reason looks_alike": _kinds(parties.RegisterParty),
+    "reason conditions_unmet": _kinds(escrow.FulfilEscrow),
+    "reason action_closed": _kinds(actions.WithdrawAction),
+    "reason unknown_contract": lambda room: [contracts.EndContract(bytes(32))],
+    "reason above_attestation": _kinds(tx.Issue, money.Attest),
+    "reason above_issue_size": _kinds(tx.Issue),
+    "reason cap_without_cover": _kinds(netting.JoinMarket),
+    "reason cycle_closed": _kinds(netting.CloseCycle),
+    "reason stale_price": _kinds(repos.OpenRepo),
+    "reason last_signature": _kinds(drafts.SignDraft),
+    "reason unknown_draft": lambda room: [drafts.SignDraft(bytes(32), ALICE)],
+    "reason no_recovery": _kinds(recovery.CancelRecovery),
+    **dict.fromkeys(("reason bad_proposal", "reason locks_out", "reason bad_parameter"), _kinds(governance.Propose)),
+    **dict.fromkeys(
+        ("reason unknown_proposal", "reason not_a_voter", "reason voted_twice"),
+        _kinds(governance.CastVote),
+    ),
+    "reason proposal_closed": _kinds(governance.WithdrawProposal),
+    "reason beyond_powers": _kinds(governance.Decree),
+}
+"""By the name in ``Tally.missing``. An operation that is not listed is simply drawn again and again."""
+_OWN_KIND = {f"operation {operation_name(kind)}": _kinds(kind) for kind in OPERATIONS.values()}
+_UNDER_SIMPLEX = ("operation set_validators", "operation report")
+_AFTER_UPGRADE = ("due work reindex_unmatched",)
+GOALS = tuple(_DRAWS)
+
+
+def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
+    """Draw for an operation, task or reason until it has occurred, or the limits are reached."""
+    draw, dice = _DRAWS.get(goal) or _OWN_KIND.get(goal), SeededDice.of(0)
+    engine, earlier_rules = "simplex" if goal in _UNDER_SIMPLEX else "pos", 4 if goal in _AFTER_UPGRADE else 0
+    for _ in range(_STAGES if draw else 0):
+        walker = Walker.on(engine, dice, tally, earlier_rules, is_fast=is_fast)
+        room = walker.room
+        for step in range(1, _STEPS + 1):
+            pause_ms = DAY_MS * (step % 10 == 0 and goal.startswith("due work"))
+            walker.send([room.transaction(draw(room))], room.moment_of_next_block() + pause_ms)
+            walker.upgrade()
+            if goal not in tally.missing() or goal.split()[-1] in {kind.name.lower() for kind in walker.stage.worked}:
+                break
+        walker.finish()
+        if goal not in tally.missing():
+            return
+
+
+def complete(tally: Tally, *, is_fast: bool = False) -> None:
+    """Pursue everything that a walk has missed."""
+    for goal in tally.missing():
+        if goal in tally.missing():
+            tally.others[f"pursued after the walk: {goal}"] += 1
+            pursue(goal, tally, is_fast=is_fast)

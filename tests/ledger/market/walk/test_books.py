@@ -1,0 +1,63 @@
+"""The independent books find the faults of rules version 4 when one fix of version 5 is switched off."""
+
+import pytest
+
+from p2pledger.ledger.market.features.obligations import collection
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
+from tests.ledger.market.market_world import BASE_CASH, DAY_MS, account
+from tests.ledger.market.walk.episodes import (
+    backlog,
+    chain,
+    clawback,
+    closure,
+    draw_episode,
+    forward,
+    income,
+    loan,
+    outage,
+    quarantine,
+    shortage,
+)
+from tests.ledger.market.walk.room import SeededDice
+from tests.ledger.market.walk.tally import Tally
+from tests.ledger.market.walk.walker import Walker
+
+CASES = [
+    (Gate.EXPIRED_ORDERS_YIELD, clawback, [backlog], 1, "a rule failed"),
+    (Gate.CLAIMS_NEVER_LAPSE, income, [], 2, "missed the entitled party"),
+    (Gate.UNFUNDED_INCOME_IS_OWED, income, [], 3, "neither paid nor owed"),
+    (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, loan, [shortage], 2, "a loan vanished"),
+    (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, forward, [shortage], 413, "was fined although it was never late"),
+    (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, forward, [], 0, "defaulted although no side was at fault"),
+    (Gate.NO_FAULT_NO_PENALTY, chain, [quarantine], 0, "fined although an asset was in quarantine"),
+    (Gate.NO_FAULT_NO_PENALTY, chain, [outage], 0, "fined although the network was down"),
+    (Gate.RETRY_WHEN_FUNDED, chain, [], 2, "fined although it could deliver"),
+    (Gate.EVENTS_HAPPEN_ONCE, loan, [closure, closure], 2, "an event was repeated or skipped"),
+]
+"""The fix, the business and disturbances of an episode, its seed, and the finding."""
+
+
+def play(business, disturbances, seed):
+    walker = Walker.on("pos", SeededDice.of(seed), Tally(), is_fast=True)
+    for _ in walker.play(draw_episode(walker.room, business, disturbances), kinds=()):
+        pass
+    walker.finish()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("gate", "business", "disturbances", "seed", "finding"), CASES)
+def test_a_fault_is_found_only_without_its_fix(monkeypatch, gate, business, disturbances, seed, finding):
+    play(business, disturbances, seed)
+    monkeypatch.setattr(gate, "since", NEWEST_RULES + 1)
+    with pytest.raises(AssertionError, match=finding):
+        play(business, disturbances, seed)
+
+
+def test_a_debt_that_falls_without_a_payment_is_found(monkeypatch):
+    walker = Walker.on("pos", SeededDice.of(0), Tally(), is_fast=True)
+    funding = Transfer(account("auditor"), account("alice"), BASE_CASH, 50)  # She begins with debts in this money.
+    walker.send([walker.room.transaction([funding])], walker.room.now_ms)
+    monkeypatch.setattr(collection, "move", lambda *_: None)
+    with pytest.raises(AssertionError, match="the debts of alice to bob fell by 50, and 0 was paid"):
+        walker.send([], walker.room.now_ms + DAY_MS)
