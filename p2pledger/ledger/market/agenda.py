@@ -30,7 +30,8 @@ from p2pledger.ledger.market.features.corporate_actions.record_dates import deta
 from p2pledger.ledger.market.features.faults.parties import parties_of
 from p2pledger.ledger.market.features.governance import progress
 from p2pledger.ledger.market.features.settlement.agreement import schedule_reindexing
-from p2pledger.ledger.market.holdings.due import DueItem, Parked, park
+from p2pledger.ledger.market.holdings.backlog import note_block
+from p2pledger.ledger.market.holdings.due import DueItem, Parked, next_due_ms, park
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Table
@@ -68,6 +69,7 @@ def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -
     books.post(branch)
     budget = place.spec.parameters.due_per_block
     spent = 0
+    first_due_ms = next_due_ms(branch) if place.has(Gate.NO_FAULT_NO_PENALTY) else None
     while spent < budget:
         if in_bulk:
             cost, settled = branch.settle_due(place.height, place.time_ms, budget - spent, place.rules_version)
@@ -84,6 +86,10 @@ def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -
             break
         branch.delete(Table.DUE, key)
         spent += run.task(item)
+    if place.has(Gate.NO_FAULT_NO_PENALTY):
+        books = Books(branch)
+        note_block(books, place, first_due_ms or place.time_ms, next_due_ms(branch))
+        books.post(branch)
     return DueDone(spent, tuple(run.dropped), tuple(run.told), tuple(run.faults))
 
 

@@ -93,7 +93,7 @@ def test_collateral_without_a_price_returns_when_the_debt_is_paid() -> None:
     assert (debts(world), world.free("bob", BOND), world.free("alice", CASH)) == ({}, 1_000, 50_000)
 
 
-def test_a_lender_who_misses_a_tranche_is_owed_what_it_has_lent() -> None:
+def test_a_lender_who_misses_a_tranche_is_repaid_on_the_agreed_date() -> None:
     world = founded()
     tranche = {
         "contractType": "LAX",
@@ -107,7 +107,27 @@ def test_a_lender_who_misses_a_tranche_is_owed_what_it_has_lent() -> None:
     pledge(world, identifier, "bob", BOND, 30)
     emptied(world, "alice")
     live(world, TODAY + 4)
-    assert (debts(world), world.free("bob", BOND)) == ({("bob", CASH): 10_030}, 1_000)
+    world.do(Transfer(account("dave"), account("bob"), CASH, 20_000), "dave")
+    live(world, TODAY + 40)
+    assert (debts(world), world.free("bob", CASH), world.free("bob", BOND)) == ({}, 20_000, 970)
+    live(world)
+    assert (row_of(world, identifier).status, world.free("alice", CASH)) == (ContractStatus.ENDED, 10_490)
+
+
+def test_a_lender_cannot_call_a_five_year_loan_by_missing_a_tranche_of_one_cent() -> None:
+    world = founded()
+    tranche = {
+        "arrayCycleAnchorDateOfPrincipalRedemption": [day_text(TODAY + 4)],
+        "arrayNextPrincipalRedemptionPayment": ["0.01"],
+        "arrayIncreaseDecrease": ["INC"],
+    }
+    short_loan(world, contractType="LAX", maturityDate="2031-03-03", **tranche)
+    world.do(Transfer(account("dave"), account("bob"), CASH, 10_000), "dave")
+    emptied(world, "alice")
+    live(world, TODAY + 4)
+    assert world.free("bob", CASH) == 10_000
+    live(world)
+    assert (world.free("bob", CASH), world.free("alice", CASH), debts(world)) == (0, 10_000, {})
 
 
 def test_a_loan_that_was_never_paid_out_leaves_no_debt() -> None:

@@ -8,6 +8,7 @@ from p2pledger.ledger.market.catalogue import check_invariants
 from p2pledger.ledger.market.conditions import corporate_actions
 from p2pledger.ledger.market.features.faults import views
 from p2pledger.ledger.market.features.governance import progress
+from p2pledger.ledger.market.features.settlement.fails.outages import Outages
 from p2pledger.ledger.market.features.settlement.rows import Settlement
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.overview.views import NoView, view
@@ -21,7 +22,7 @@ from p2pledger.primitives.market.faults import CancelTask, RetryTask
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.faults import ParkedTasks
 from p2pledger.primitives.responses.views import Tasks, unpack
-from tests.ledger.market import test_contracts, test_servicing
+from tests.ledger.market import test_contracts, test_fails, test_servicing
 from tests.ledger.market.closing import close
 from tests.ledger.market.governance import council
 from tests.ledger.market.market_world import BOND, CASH, HOUR_MS, SHARE, account, founded
@@ -111,6 +112,18 @@ def test_a_retried_task_is_parked_again_until_it_succeeds(stuck, monkeypatch):
     world.block()
     assert (world.free("alice", BOND), world.version.count(Table.SHARED)) == (1_000, 0)
     world.refuse("unknown_task", RetryTask(BOB, line.task), "bob")
+
+
+def test_the_days_for_which_an_attempt_was_parked_are_not_lost_for_the_market(break_task, monkeypatch):
+    world = test_fails.market()
+    test_fails.sold(world)
+    world.witnessed = False  # Without the core, a fault in settlement stops the node.
+    break_task(world, DueKind.SETTLE)
+    test_fails.run(world, at(TODAY + 2, 9))
+    monkeypatch.undo()
+    world.do(RetryTask(BOB, parked(world)[0].task), "bob")
+    test_fails.run(world, at(TODAY + 2, 17))
+    assert (list(world.books.rows(Outages)), [day for day, *_ in test_fails.charges(world)]) == ([], [2])
 
 
 def test_all_parties_must_sign_a_cancellation(stuck):

@@ -20,7 +20,7 @@ from collections.abc import Mapping
 from fractions import Fraction
 from math import ceil
 
-from p2pledger.contracts.decimals import times
+from p2pledger.contracts.decimals import ONE, times
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.running import Contract, State
 from p2pledger.ledger.books import Books
@@ -85,6 +85,30 @@ def _outstanding(books: Books, row: ContractRow, contract: Contract, today: int,
         if size:
             found[asset_id(paid_in)] += size // unit_of(books, asset_id(paid_in)) * (1 if amount > 0 else -1)
     return found
+
+
+def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
+    """Return the state of a loan with the lender's overdue payment taken off the principal.
+
+    A close-out would let the lender call the loan by missing a tranche. Return None if the late side is no lender, or
+    no principal would remain.
+    """
+    terms, state = contract.terms, State.decode(row.state)
+    if terms.contractType not in LOANS or not _has_begun(row, contract, state) or contract.due_after(state) is None:
+        return None
+    paid_in = terms.settlementCurrency or terms.currency
+    unpaid = -contract.sign * row.owed_to_by()[asset_id(paid_in)] * unit_of(books, asset_id(paid_in))
+    if unpaid <= 0 or len(row.owed) > 1:
+        return None
+    factor = state.notional_factor
+    if paid_in != terms.currency:
+        factor = times(factor, contract.observed.value(f"{terms.currency}/{paid_in}", state.time, "settlementCurrency"))
+    if factor <= 0 or (principal := state.notional - unpaid * ONE // factor) <= 0:
+        return None
+    if state.base == state.notional:
+        state.base = principal
+    state.notional = principal
+    return state
 
 
 def value_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: Contract, today: int) -> int:

@@ -14,7 +14,7 @@ for a party that is short:
     until ``gracePeriod`` ends          no consequence
     from then on                        its collateral is also used to pay
     until ``delinquencyPeriod`` ends    arrears accrue ``delinquencyRate``, on a 365-day year
-    then                                it defaults (``close_out.py``)
+    then                                it defaults, or as a lender has lent that much less (``close_out.py``)
 
 Each side has its own clock for these deadlines, which runs only while that side is at fault (``lateness.py``).
 """
@@ -26,12 +26,14 @@ from collections.abc import Sequence
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.running import Contract, State
 from p2pledger.ledger.books import Books, Mark
-from p2pledger.ledger.market.features.contracts.close_out import wind_up
+from p2pledger.ledger.market.features.contracts.close_out import set_off, wind_up
 from p2pledger.ledger.market.features.contracts.forfeiture import close_out, default, exposure_of
 from p2pledger.ledger.market.features.contracts.lateness import (
     advance_clocks,
+    delay_ms,
     is_at_fault,
     is_short,
+    outage_ms,
     patience_of,
     start_clocks,
 )
@@ -133,7 +135,7 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
             # Nobody is late for as long as a price was missing, or the market was closed.
             asked_ms = place.time_ms if row.status is ContractStatus.UNTOLD else time_ms or 0
             if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
-                cost = _collect(books, place, _with_clocks(books, place, row, contract, asked_ms), contract)
+                cost = _attempt(books, place, _with_clocks(books, place, row, contract, asked_ms), contract)
             else:
                 _settle(books, place, row if row.owed else _stepped(books, place, row, contract, asked_ms), contract)
     except FAULTS as error:
@@ -169,7 +171,7 @@ def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Cont
 def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:
     """The contract with its open payments, and both clocks brought up to the block's time."""
     if not row.owed:
-        return start_clocks(place, _stepped(books, place, row, contract, asked_ms), asked_ms)
+        return start_clocks(books, place, _stepped(books, place, row, contract, asked_ms), asked_ms)
     if not row.clocks:
         # Version 4 did not record who was at fault. A sole payer was; of two, the one that is short now.
         mark, payers = books.mark(), {each.payer for each in row.owed}
@@ -180,13 +182,28 @@ def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: 
         sides = (row.terms.by, row.terms.other)
         clocks = [Clock(side, row.next_ms) if side in late else Clock(side, due_ms, True) for side in sides]
         row = replace(row, clocks=tuple(clocks), tried_ms=row.next_ms)
-    return advance_clocks(place, row)
+    return advance_clocks(books, place, row)
 
 
 def _is_prepaid(books: Books, row: ContractRow, contract: Contract) -> bool:
     """Whether margin was taken for this payment, the last one, so that nobody needs that money twice."""
     has_margin = books.row(MarginRow, MarginRow.key(row.terms.id)) is not None
     return has_margin and contract.due_after(State.decode(row.state)) is None
+
+
+def _attempt(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
+    """As ``_collect``. If a backlog delayed the task, repeat it with that time on the clocks of the late sides."""
+    mark, queued_ms = books.mark(), delay_ms(place, row.next_ms) - outage_ms(books, place, row.next_ms)
+    cost = _collect(books, place, row, contract)
+    after = books.row(ContractRow, ContractRow.key(row.terms.id))
+    if not queued_ms or after is None or after.status is not ContractStatus.LATE:
+        return cost
+    books.back_to(mark)
+    clocks = [
+        old if old.is_stopped or new.is_stopped else replace(old, time_ms=min(old.time_ms + queued_ms, place.time_ms))
+        for old, new in zip(row.clocks, after.clocks, strict=True)
+    ]
+    return cost + _collect(books, place, replace(row, clocks=tuple(clocks)), contract)
 
 
 def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
@@ -216,7 +233,10 @@ def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     row = replace(row, clocks=tuple([replace(each, is_stopped=each.account not in late) for each in row.clocks]))
     if is_assigned:
         row = replace(row, owed=unconverted)
-    if over:
+    if over and (state := set_off(books, charged, contract)) is not None:
+        books.back_to(mark)
+        _wait(books, place, row.terms.id, replace(row, state=state.encode()), contract)
+    elif over:
         _end_early(books, place, mark, row, charged, contract, over[0] if len(over) == 1 else b"")
     else:
         books.back_to(mark)

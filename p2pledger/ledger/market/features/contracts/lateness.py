@@ -1,7 +1,8 @@
 """Who is at fault for a failed payment, and the deadlines and penalty that follow.
 
 A side is at fault while it lacks the units for a payment that could otherwise be made. Nobody is at fault during an
-outage. An idle network makes no blocks either, so an outage is recognised by a scheduled task that runs late.
+outage. An idle network makes no blocks either, so an outage is a pause between blocks while a task is due
+(``holdings/backlog.py``). The time that a task waits in a backlog counts only for a side that is short afterwards.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from p2pledger.ledger.market.features.contracts.terms import (
     RETRY_MS,
     end_of,
 )
+from p2pledger.ledger.market.holdings.backlog import pauses_since
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag
@@ -81,26 +83,32 @@ def is_blocked(books: Books, asset: bytes) -> bool:
     return bool(require_asset(books, asset).flags & (_BLOCKED | AssetFlag.INACTIVE))
 
 
-def outage_ms(place: BlockContext, due_ms: int) -> int:
+def outage_ms(books: Books, place: BlockContext, due_ms: int) -> int:
+    """Return the time since the start of an outage of over an hour that delayed a task due at ``due_ms``; else 0."""
+    pauses = pauses_since(books, place, due_ms, RETRY_MS) if delay_ms(place, due_ms) else []
+    return place.time_ms - pauses[0].start_ms if pauses else 0
+
+
+def delay_ms(place: BlockContext, due_ms: int) -> int:
     """Return how late a task that was due at ``due_ms`` runs, if that is over an hour; else 0."""
     late_ms = place.time_ms - due_ms
     return late_ms if due_ms and late_ms > RETRY_MS and place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) else 0
 
 
-def start_clocks(place: BlockContext, row: ContractRow, due_ms: int) -> ContractRow:
+def start_clocks(books: Books, place: BlockContext, row: ContractRow, due_ms: int) -> ContractRow:
     """Set both clocks for a new payment. A side that was still late with the previous one starts with that delay."""
     before = {each.account: each.time_ms for each in row.clocks}
     clocks = [
-        Clock(side, max(due_ms, before.get(side, 0)), outage_ms(place, due_ms) > 0)
+        Clock(side, max(due_ms, before.get(side, 0)), outage_ms(books, place, due_ms) > 0)
         for side in (row.terms.by, row.terms.other)
     ]
     return replace(row, clocks=tuple(clocks), tried_ms=place.time_ms)
 
 
-def advance_clocks(place: BlockContext, row: ContractRow) -> ContractRow:
-    """Add the time since the last attempt, less any outage, to the clocks that were running."""
-    lost_ms = outage_ms(place, row.next_ms)
-    run_ms = max(0, place.time_ms - row.tried_ms - lost_ms)
+def advance_clocks(books: Books, place: BlockContext, row: ContractRow) -> ContractRow:
+    """Add the time since the last attempt, less the delay of this one, to the clocks that were running."""
+    lost_ms = outage_ms(books, place, row.next_ms)
+    run_ms = max(0, place.time_ms - row.tried_ms - delay_ms(place, row.next_ms))
     clocks = [
         each if each.is_stopped else Clock(each.account, each.time_ms + run_ms, lost_ms > 0) for each in row.clocks
     ]

@@ -113,7 +113,7 @@ def call_margin(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: values a contract and adjusts its collateral."""
     row, margin = require_contract(books, reference), books.row(MarginRow, MarginRow.key(reference))
     assert margin is not None, "margin is due that nobody has agreed on"
-    if margin.call and (lost_ms := outage_ms(place, margin.next_ms)):
+    if margin.call and (lost_ms := outage_ms(books, place, margin.next_ms)):
         margin = replace(margin, default_day=margin.default_day + (lost_ms + DAY_MS - 1) // DAY_MS)
     contract, mark = None, books.mark()
     try:
@@ -149,7 +149,7 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
     if [each.payer for each in margin.call] != [debtor]:
         default_day = day_of(end_of(today * DAY, contract.terms.gracePeriod))
     called = replace(margin, call=(Owed.of(place, terms.money, debtor, missing),), default_day=default_day)
-    if today < default_day or outage_ms(place, margin.next_ms):
+    if today < default_day or outage_ms(books, place, margin.next_ms):
         _wake(books, called, place.time_ms + RETRY_MS)
     elif not keeps_debts:
         close_out(books, place, row, terms, contract, debtor)

@@ -9,6 +9,7 @@ from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.feature import Feature, NotApplicable, View
 from p2pledger.ledger.market.features.faults import views
 from p2pledger.ledger.market.features.faults.rules import CancelTaskRule, RetryTaskRule
+from p2pledger.ledger.market.holdings.backlog import Backlog
 from p2pledger.ledger.market.holdings.due import Due, Parked, ParkedFor
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.primitives.market.faults import TASK_BYTES, CancelTask, RetryTask
@@ -31,7 +32,7 @@ _UNCHANGED: Final = NotApplicable("the object of a parked task is unchanged, and
 
 FAULTS: Final = Feature(
     name="faults",
-    rows=(Parked, ParkedFor),
+    rows=(Parked, ParkedFor, Backlog),
     rules={RetryTask: RetryTaskRule(), CancelTask: CancelTaskRule()},
     scheduled_tasks={},
     views=(View("parked_tasks", views.parked_tasks, (Account("party"), Blob("after", 0, TASK_BYTES)), Tells.OWN),),

@@ -8,6 +8,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.parties import has_role, holder_of
 from p2pledger.ledger.market.features.faults.parties import consenting_parties
+from p2pledger.ledger.market.holdings.backlog import start_backlog
 from p2pledger.ledger.market.holdings.due import DueItem, Parked, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.market.faults import CancelTask, RetryTask
@@ -47,6 +48,7 @@ class RetryTaskRule:
         _require_concerned(books, place, operation)
         item = DueItem.of(operation.task)
         schedule(books, item.time_ms, item.kind, item.reference)
+        start_backlog(books, place)  # The time that it was parked is no outage.
 
 
 class CancelTaskRule:

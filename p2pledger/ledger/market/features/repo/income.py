@@ -97,7 +97,7 @@ def collect_debt(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: pays a debt from the payer's free money, in full or not at all."""
     debt = books.row(DebtRow, DebtRow.key(reference))
     assert debt is not None, "a debt is due that nobody owes"
-    debt = replace(debt, delay=debt.delay.after_outage(place, debt.next_ms))
+    debt = replace(debt, delay=debt.delay.after_outage(books, place, debt.next_ms))
     if debt.action and (action := require_action(books, debt.action)).status is not ActionStatus.PAID:
         wait_ms = RETRY_MS if action.missing else _WHILE_PAYING_MS
         put_debt(books, debt, max(action.pay_ms, place.time_ms + wait_ms))

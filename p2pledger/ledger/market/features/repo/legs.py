@@ -52,11 +52,11 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     row = require_repo(books, reference)
     calendar = calendar_under(books, row.agreement)
     today = calendar.day_of(place.time_ms)
-    row = _after_outage(place, calendar, row)
+    row = _after_outage(books, place, calendar, row)
     if today < row.due_day or not calendar.is_business_day(today):
         put_repo(books, place, row, calendar.next_settlement_ms(row.due_day, place.time_ms + 1))
         return _COST
-    partners = [_after_outage(place, calendar, each) for each in _partner(books, row, today)]
+    partners = [_after_outage(books, place, calendar, each) for each in _partner(books, row, today)]
     group = [with_late_days(each, today) for each in caught_up(books, place, [row, *partners])]
     cost, failure = _COST * len(group), _attempt(books, place, group, today)
     if failure and group[-1].agreement != row.agreement:
@@ -67,11 +67,11 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     return cost
 
 
-def _after_outage(place: BlockContext, calendar: CalendarRow, row: RepoRow) -> RepoRow:
+def _after_outage(books: Books, place: BlockContext, calendar: CalendarRow, row: RepoRow) -> RepoRow:
     """The repo without the time that an outage took from a late side: neither its deadline nor its interest ran."""
-    if outage_ms(place, row.next_ms) and row.delay.short == (row.seller,):
+    if outage_ms(books, place, row.next_ms) and row.delay.short == (row.seller,):
         row = _skipping(row, calendar.day_of(place.time_ms) - calendar.day_of(row.next_ms))
-    return replace(row, delay=row.delay.after_outage(place, row.next_ms))
+    return replace(row, delay=row.delay.after_outage(books, place, row.next_ms))
 
 
 def _skipping(row: RepoRow, days: int) -> RepoRow:

@@ -49,7 +49,7 @@ def value_agreement(books: Books, place: BlockContext, reference: bytes) -> int:
         delivery.make(books, place)
         put_agreement(books, replace(row, call=ON_TIME, called=0, untold=""), 0)
         return _COST
-    row = replace(row, call=row.call.after_outage(place, row.next_ms))
+    row = replace(row, call=row.call.after_outage(books, place, row.next_ms))
     repos, calendar = current_repos(books, place, reference), calendar_under(books, reference)
     today = calendar.day_of(place.time_ms)
     if calendar.is_business_day(today) and (row.called or place.time_ms >= calendar.settlement_ms(today)):

@@ -85,9 +85,9 @@ class Delay(Formed):
     def is_default_of(self, account: bytes) -> bool:
         return self.is_overdue and account in self.short
 
-    def after_outage(self, place: BlockContext, due_ms: int) -> Delay:
+    def after_outage(self, books: Books, place: BlockContext, due_ms: int) -> Delay:
         """Return the delay with an open deadline postponed by the outage, if any, of a task due at ``due_ms``."""
-        lost_ms = outage_ms(place, due_ms)
+        lost_ms = outage_ms(books, place, due_ms)
         if not lost_ms or not self.deadline_ms or self.is_overdue:
             return self
         return replace(self, deadline_ms=max(self.deadline_ms + lost_ms, place.time_ms + RETRY_MS))
@@ -304,5 +304,5 @@ def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int
         books.put(RepoUnder, RepoUnder.key(row.agreement, row.id), RepoUnder() if row.is_open else None)
     if agreement.open_count + opened > MOST_OPEN:
         raise Refused(Reason.BAD_REPO, f"more than {MOST_OPEN} repos would be open under the agreement")
-    call = agreement.call.after_outage(place, agreement.next_ms)
+    call = agreement.call.after_outage(books, place, agreement.next_ms)
     put_agreement(books, replace(agreement, open_count=agreement.open_count + opened, call=call), place.time_ms)

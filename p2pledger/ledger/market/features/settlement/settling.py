@@ -43,7 +43,12 @@ from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.features.settlement.agreement import close
 from p2pledger.ledger.market.features.settlement.closures import is_postponed, moved_on
 from p2pledger.ledger.market.features.settlement.credit.usage import draw_commitments, free_credit
-from p2pledger.ledger.market.features.settlement.fails.outages import extended, note_delay, start_watch
+from p2pledger.ledger.market.features.settlement.fails.outages import (
+    extended,
+    note_delay,
+    start_watch,
+    with_another_day,
+)
 from p2pledger.ledger.market.features.settlement.fails.parts import Trade, cut_off_part, greatest_part, trade_of
 from p2pledger.ledger.market.features.settlement.fails.penalties import note_fail, note_part
 from p2pledger.ledger.market.features.settlement.fails.settings import next_attempt_ms, open_day
@@ -70,6 +75,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     waiting_reason,
     with_due,
 )
+from p2pledger.ledger.market.holdings.backlog import backlog_of
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -380,11 +386,33 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
     refusal = _attempt(books, place, reference, row)
     if refusal is not None:  # Only then, because the core settles without noting delays.
         note_delay(books, place, row.calendar, row.due_ms)
-        if row.expires_ms < place.time_ms <= (later := extended(books, row)).expires_ms:
+        later = _after_backlog(books, place, reference, extended(books, row))
+        if row.expires_ms < place.time_ms <= later.expires_ms:
             row, refusal = later, _attempt(books, place, reference, later)
     if refusal is None:
         return row.leg_count
     return row.leg_count + fail_after_part(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
+
+
+def _after_backlog(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Judge an attempt that a backlog carried past its cut-off as if it were punctual, without settling.
+
+    A side that is short on the same day gets its penalty, and a funded instruction does not expire.
+    """
+    if row.is_locked or backlog_of(books) is None:
+        return row
+    calendar = require_calendar(books, row.calendar)
+    day = open_day(calendar, row.due_ms)
+    if day is None or place.time_ms <= calendar.cut_off_ms(day):
+        return row
+    mark, punctual = books.mark(), replace(place, time_ms=row.due_ms)
+    refusal = _attempt(books, punctual, identifier, row)
+    books.back_to(mark)
+    if refusal is None:
+        return with_another_day(calendar, place, row) if row.expires_ms < place.time_ms else row
+    if refusal.reason is not Reason.TOO_EARLY and calendar.day_of(place.time_ms) == day:
+        note_fail(books, punctual, identifier, row, _short_at(refusal))
+    return row
 
 
 def _attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:

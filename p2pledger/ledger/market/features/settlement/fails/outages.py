@@ -1,8 +1,8 @@
 """Outages: business days on which nobody could cure a fail, because the network made no blocks before the cut-off.
 
-A running network makes a block as soon as a task is due, so a task that runs late proves an outage. A punctual task
-proves nothing alone: a block proposed during an outage can become final much later, with its old time. But its child
-is proposed only after that, so the next task is late.
+A running network makes a block as soon as a task is due, so a task that runs late proves an outage, unless it waited
+in a backlog (``holdings/backlog.py``). A punctual task proves nothing alone: a block proposed during an outage can
+become final much later, with its old time. But its child is proposed only after that, so the next task is late.
 
 While a penalty or an expiry depends on a day, a *watch* therefore runs every 15 minutes of the day's last hour, and
 once more in the block after the cut-off. A lost day bears no penalty, and counts toward neither expiry nor buy-in.
@@ -15,6 +15,7 @@ from typing import ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
 from p2pledger.ledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow
+from p2pledger.ledger.market.holdings.backlog import backlog_of, pauses_since
 from p2pledger.ledger.market.holdings.due import DueKind, is_scheduled, schedule
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
@@ -26,7 +27,7 @@ from p2pledger.primitives.schema.forms import Formed
 
 _MINUTE_MS: Final = 60_000
 MAX_DELAY_MS: Final = 15 * _MINUTE_MS
-"""A task that runs later than this proves an outage."""
+"""A longer pause between blocks, while a task is due, is an outage."""
 WATCHED_MS: Final = 60 * _MINUTE_MS
 _MAX_OUTAGES: Final = 32
 
@@ -49,7 +50,10 @@ class Outages(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Watch(PartRow):
-    """Under a calendar and a day (16 bytes each). ``is_last``: the next run is the one after the cut-off."""
+    """Under a calendar and a day (16 bytes each). ``is_last``: the next run is the one after the cut-off.
+
+    ``was_queued``: the previous run waited in a backlog, so blocks were made between the cut-off and ``due_ms``.
+    """
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 10
@@ -58,6 +62,7 @@ class Watch(PartRow):
     day: int
     due_ms: int
     is_last: bool = False
+    was_queued: bool = False
 
 
 def _outages_of(books: Books, calendar: CalendarRow) -> tuple[Outage, ...]:
@@ -91,18 +96,31 @@ def extended(books: Books, row: InstructionRow) -> InstructionRow:
     return replace(row, expires_ms=max(row.expires_ms, min(calendar.cut_off_ms(last_day), U64_MAX - 1)))
 
 
-def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> bool:
-    """Record the days that a calendar lost, if a task due at ``due_ms`` runs late. Return whether it lost any.
+def with_another_day(calendar: CalendarRow, place: BlockContext, row: InstructionRow) -> InstructionRow:
+    """Return the row with at least the next business day to settle, because a backlog took its chance."""
+    day = calendar.business_day_from(calendar.day_of(place.time_ms) + 1)
+    return replace(row, expires_ms=max(row.expires_ms, min(calendar.cut_off_ms(day), U64_MAX - 1)))
 
-    A backlog that carries a task past its cut-off counts too: the task might have funded another trade.
+
+def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> bool:
+    """Record the days that a calendar lost, if blocks paused since ``due_ms``. Return whether it lost any.
+
+    A short pause across the cut-off counts too: the task might have funded another trade.
     """
     if not place.has(Gate.NO_FAULT_NO_PENALTY) or place.time_ms - due_ms <= _MINUTE_MS:
         return False
     calendar = require_calendar(books, name)
-    first, today = calendar.day_of(due_ms), calendar.day_of(place.time_ms)
-    missed_cut_off = due_ms + _MINUTE_MS <= calendar.cut_off_ms(first) < place.time_ms
+    cut_off_ms = calendar.cut_off_ms(calendar.day_of(due_ms))
+    starts = [
+        each.start_ms
+        for each in pauses_since(books, place, due_ms, _MINUTE_MS)
+        if each.end_ms - each.start_ms > MAX_DELAY_MS or each.start_ms + _MINUTE_MS <= cut_off_ms < each.end_ms
+    ]
+    if not starts:
+        return False
+    first, today = calendar.day_of(starts[0]), calendar.day_of(place.time_ms)
     last = today if place.time_ms > calendar.cut_off_ms(today) - WATCHED_MS + MAX_DELAY_MS else today - 1
-    if last < first or not (missed_cut_off or place.time_ms - due_ms > MAX_DELAY_MS):
+    if last < first:
         return False
     kept = []
     for each in _outages_of(books, calendar):
@@ -146,8 +164,9 @@ def watch_cut_off(books: Books, place: BlockContext, reference: bytes) -> int:
     if watch is None:
         return 1
     calendar = require_calendar(books, watch.calendar)
-    if note_delay(books, place, watch.calendar, min(watch.due_ms, calendar.cut_off_ms(watch.day))) or watch.is_last:
+    since_ms = watch.due_ms if watch.was_queued else min(watch.due_ms, calendar.cut_off_ms(watch.day))
+    if note_delay(books, place, watch.calendar, since_ms) or watch.is_last:
         books.put(Watch, Watch.key(reference), None)
     else:
-        _schedule_watch(books, place, calendar, watch)
+        _schedule_watch(books, place, calendar, replace(watch, was_queued=backlog_of(books) is not None))
     return 1

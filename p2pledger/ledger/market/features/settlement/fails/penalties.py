@@ -13,18 +13,26 @@ Settlement never reads penalties, so the core settles a late trade like any othe
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.conditions.orders import EVERYTHING, OrderRow, rows_over
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.published import Published
 from p2pledger.ledger.market.conditions.valuation import Valuation
+from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.ledger.market.features.settlement.fails.collection import after_cut_off_ms, note_debt
-from p2pledger.ledger.market.features.settlement.fails.outages import is_lost, start_watch, watch_due_ms
+from p2pledger.ledger.market.features.settlement.fails.outages import (
+    is_lost,
+    start_watch,
+    watch_due_ms,
+    with_another_day,
+)
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.ledger.market.features.settlement.fails.settings import daily_rate, fail_rules_of, open_day
 from p2pledger.ledger.market.features.settlement.rows import (
@@ -33,8 +41,10 @@ from p2pledger.ledger.market.features.settlement.rows import (
     LegRow,
     legs_of,
     participants_of,
+    put_instruction,
     require_instruction,
 )
+from p2pledger.ledger.market.holdings.backlog import backlog_of
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, require_asset
 from p2pledger.ledger.tables import AssetFlag, instrument_of
@@ -154,11 +164,35 @@ def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int
             schedule(books, calendar.cut_off_ms(penalty.day) + 1, DueKind.ASSESS_PENALTIES, reference)
         elif penalty.status is PenaltyStatus.PENDING and (is_blocked or not _was_late(calendar, row, penalty.day)):
             books.put(Penalty, key, None)
+        elif penalty.status is PenaltyStatus.PENDING and _is_held_up(books, calendar, reference, row, penalty):
+            books.put(Penalty, key, None)
+            if row.is_open and row.expires_ms < place.time_ms:
+                put_instruction(books, reference, with_another_day(calendar, place, row))
         elif penalty.status in (PenaltyStatus.PENDING, PenaltyStatus.LATE):
             books.put(Penalty, key, _confirmed(books, place, calendar, reference, penalty))
         elif penalty.status is PenaltyStatus.UNPRICED:
             books.put(Penalty, key, _charged(books, place, calendar, reference, penalty))
     return len(penalties)
+
+
+def _is_held_up(books: Books, calendar: CalendarRow, identifier: bytes, row: InstructionRow, penalty: Penalty) -> bool:
+    """Return whether a backlog has lasted since the cut-off, and the debtor has delivered or is ready to."""
+    backlog = backlog_of(books)
+    if backlog is None or backlog.first_ms > calendar.cut_off_ms(penalty.day):
+        return False
+    if row.is_locked:
+        return True
+    party, needed = holder_of(books, penalty.debtor), Counter[tuple[bytes, bytes]]()
+    if any(said.held and holder_of(books, account) == party for account, said in participants_of(books, identifier)):
+        return False
+    for leg in legs_of(books, identifier):
+        if holder_of(books, leg.giver) == party:
+            needed[leg.giver, leg.asset] += leg.amount
+    committed = committed_to(books, identifier, row)
+    return all(
+        books.holding(asset, giver).free + committed.get((giver, asset), 0) >= amount + allocated(books, giver, asset)
+        for (giver, asset), amount in needed.items()
+    )
 
 
 def _confirmed(
