@@ -52,6 +52,7 @@ ASKED = {
     "netting nets": ("XNET",),
     "netting legs": ("XNET",),
     "netting losses": ("XNET", "broker-3"),
+    "parked": ("broker-1",),
     "repo list": ("broker-1",),
     "repo show": (object_id(OpenRepo.code, account_named("broker-3"), bytes(16)).hex(),),
 }
