@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
+from itertools import pairwise
 
 from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.terms import Terms
@@ -38,6 +39,8 @@ class Deal:
     schedule: list[Payment] | None
     positions: set[int] = field(default_factory=lambda: {0})
     late: set[bytes] = field(default_factory=set)
+    slack: Fraction = Fraction(0)
+    """The interest that may have moved to another coupon (``_moved_interest``)."""
 
     def payer_of(self, amount: Fraction) -> bytes:
         return self.agreed.other if amount > 0 else self.agreed.by
@@ -121,14 +124,19 @@ def _repayment(task: Task, deal: Deal, paid: Mapping[bytes, int]) -> Iterator[st
 
 def _payment(task: Task, deal: Deal, paid: Mapping[bytes, int], *, is_last: bool) -> Iterator[str]:
     today, schedule = task.time_ms // DAY_MS, deal.schedule
-    reached, fined = set(), set()
+    reached, fined, merged = set(), set(), {}
     for start in deal.positions:
         for end in [len(schedule)] if is_last else range(start + 1, len(schedule) + 1):
-            payers = _fined(task.before, deal, schedule[start:end], paid, today)
+            payers = _fined(task.before, deal, schedule[start:end], paid, today, deal.slack)
+            if slack := _moved_interest(deal, start, end):
+                others = _fined(task.before, deal, schedule[start:end], paid, today, deal.slack + slack)
+                merged |= {end: slack} if others is not None and others <= deal.late else {}
             if payers is not None and payers <= deal.late:
                 reached.add(end)
             elif payers is not None:
                 fined |= payers - deal.late
+    if not reached and merged:
+        reached, deal.slack = set(merged), deal.slack + max(merged.values())
     if not reached and fined:
         yield f"{name(min(fined))} was fined although it was never late"
     elif not reached:
@@ -137,7 +145,21 @@ def _payment(task: Task, deal: Deal, paid: Mapping[bytes, int], *, is_last: bool
     deal.positions = reached
 
 
-def _fined(books: Books, deal: Deal, events: Sequence[Payment], paid: Mapping[bytes, int], today: int) -> set | None:
+def _moved_interest(deal: Deal, start: int, end: int) -> Fraction:
+    """Return how much interest can move between coupons when a calendar puts these events on one day.
+
+    The engine then orders them by type, so a later instalment precedes an earlier coupon. See ``test_books.py``.
+    """
+    events, rate = deal.schedule[start:end], Fraction(deal.terms.nominalInterestRate or 0, ONE)
+    if not events or deal.terms.businessDayConvention == "NOS":
+        return Fraction(0)
+    repaid = sum(abs(a.principal - b.principal) * (b.day - events[0].day) for a, b in pairwise(events) if b.principal)
+    return repaid * rate / 360
+
+
+def _fined(
+    books: Books, deal: Deal, events: Sequence[Payment], paid: Mapping[bytes, int], today: int, slack: Fraction
+) -> set | None:
     """Return the sides that paid a fine, if the payment is for these events; else None."""
     may_precede = deal.terms.businessDayConvention.endswith(("P", "MF"))
     if any(each.day > today + _MAX_SHIFT_DAYS * may_precede for each in events if any(each.amounts.values())):
@@ -153,9 +175,9 @@ def _fined(books: Books, deal: Deal, events: Sequence[Payment], paid: Mapping[by
                 due[asset] = paid[asset]
     for asset in {*due, *paid}:
         excess = (paid[asset] - due[asset]) * (1 if due[asset] > 0 else -1)
-        if abs(excess) <= 1:
+        if abs(excess) <= 1 + slack:
             continue
-        if not events or not 0 < excess <= deal.max_fine(due[asset], events[0].day, today) + 1:
+        if not events or not 0 < excess <= deal.max_fine(due[asset], events[0].day, today) + 1 + slack:
             return None
         payers.add(deal.payer_of(due[asset]))
     return payers
