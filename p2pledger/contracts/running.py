@@ -297,6 +297,10 @@ class Contract:
         named = {terms.maturityDate, terms.initialExchangeDate, terms.purchaseDate, terms.terminationDate}
         named |= {terms.capitalizationEndDate, terms.exerciseDate, *looked.moments}
         convention = terms.businessDayConvention
+        happens_once = self.is_resumed or self.has(Gate.EVENTS_HAPPEN_ONCE)
+        # An instalment that a holiday moved before the loan begins, or after it ends, would repay nothing.
+        is_bounded = happens_once and terms.contractType in ("LAM", "NAM", "ANN", "LAX")
+        first = terms.initialExchangeDate or 0
         agenda: list[Due] = []
         tick = self.tick
         new = tuple.__new__  # new(Due, (...)) is Due(...) in a third of the time
@@ -322,6 +326,8 @@ class Contract:
                     time, reckoned = opened(later(each, after), convention, is_open), each
                 else:  # dates that stand in the terms one by one are meant as they stand; interest is not
                     moved = opened(each, convention, is_open)
+                    if is_bounded and first <= each <= (terms.maturityDate or each):
+                        moved = max(first, min(moved, terms.maturityDate or moved))
                     time, reckoned = each if each in named else moved, moved if convention[0] == "S" else each
                 if time > status:
                     agenda.append(new(Due, (time, rank, type_, do, tick(reckoned), each, value, currency)))
@@ -329,7 +335,7 @@ class Contract:
             what = f"{len(agenda):,} events are more than {_MOST_EVENTS:,}"
             hint = "Agree on longer cycles or an earlier end, or look less far"
             raise InvalidInput(what, where=terms.contractID, hint=hint, code="bad_terms")
-        if convention != "NOS" and (self.is_resumed or self.has(Gate.EVENTS_HAPPEN_ONCE)):
+        if convention != "NOS" and happens_once:
             # A holiday cannot move a payment before the exercise that fixes its amount.
             fixed = {due.agreed for due in agenda if due.type == "XD"}
             agenda = [due._replace(time=due.agreed) if due.time < due.agreed in fixed else due for due in agenda]

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.progress import progress_of, resume
 from p2pledger.contracts.terms import Terms
@@ -117,3 +118,20 @@ def test_a_holiday_moves_no_payment_before_its_fixing() -> None:
     live(world)
     assert row_of(world, identifier).status is ContractStatus.ENDED
     assert changes(world, before) == {("alice", "cash"): 400, ("bob", "cash"): -400}
+
+
+@pytest.mark.parametrize(
+    ("convention", "first", "last"),
+    [("CSP", "2026-04-18", "2026-04-21"), ("SCP", "2026-04-18", "2026-04-21"), ("CSF", "2026-04-16", "2026-04-19")],
+)
+@pytest.mark.parametrize(("rules_version", "repaid"), [(4, [17]), (5, [17, 17])])
+def test_a_weekend_moves_no_instalment_out_of_the_life_of_its_loan(convention, first, last, rules_version, repaid):
+    """The loan begins on a Saturday or ends on a Sunday, and one instalment falls on the other day of that weekend."""
+    terms = {
+        "contractType": "LAM", "contractRole": "RPA", "statusDate": "2026-04-15", "currency": "CNY", "calendar": "MF",
+        "businessDayConvention": convention, "initialExchangeDate": first, "maturityDate": last,
+        "notionalPrincipal": "900", "nominalInterestRate": "0.365", "dayCountConvention": "A365",
+        "cycleOfPrincipalRedemption": "P1D", "nextPrincipalRedemptionPayment": "17",
+    }  # fmt: skip
+    events = contract_of(Terms.read(terms), rules_version=rules_version).project()
+    assert [event.payoff // ONE for event in events if event.type == "PR" and event.payoff] == repaid
