@@ -29,6 +29,7 @@ from p2pledger.primitives.market import (
 )
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import CommitUnits
+from p2pledger.primitives.market.instruments import Accredit
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.ledger.market.market_world import BOND, DAY_MS, SHARE, account
@@ -103,6 +104,8 @@ _DRAWS: dict[str, Draw] = {
     "reason order_too_wide": lambda room: [
         _order(room, orders.Power.PARTIAL_FREEZE, party=account("giant"), quantity=5, catches_later=True)
     ],
+    "reason bad_evidence": _kinds(tx.Report),
+    "reason not_accredited": lambda room: [Accredit(account("csdc"), account("issuer"), 1), tx.Issue(BOND, ALICE, 1)],
     "reason looks_alike": _kinds(parties.RegisterParty),
     "reason conditions_unmet": _kinds(escrow.FulfilEscrow),
     "reason action_closed": _kinds(actions.WithdrawAction),
@@ -125,7 +128,7 @@ _DRAWS: dict[str, Draw] = {
 }
 """By the name in ``Tally.missing``. An operation that is not listed is simply drawn again and again."""
 _OWN_KIND = {f"operation {operation_name(kind)}": _kinds(kind) for kind in OPERATIONS.values()}
-_UNDER_SIMPLEX = ("operation set_validators", "operation report")
+_UNDER_SIMPLEX = ("operation set_validators", "operation report", "reason bad_evidence")
 _AFTER_UPGRADE = ("due work reindex_unmatched",)
 GOALS = tuple(_DRAWS)
 

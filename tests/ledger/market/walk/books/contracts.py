@@ -78,6 +78,8 @@ class Contracts:
         elif deal.schedule is not None and (paid or row.status is ContractStatus.ENDED):
             self.counts["contract payments that matched the books' schedule"] += 1
             findings = [*_payment(task, deal, paid, is_last=row.status is ContractStatus.ENDED)]
+        elif deal.schedule is not None and _has_missed_tranche(task, deal, row):
+            deal.schedule = None  # The rest depends on the lender's fine, which comes off the principal too.
         if findings or row.ended_ms:
             del self.deals[task.reference]
         yield from (f"{finding}: {deal.terms.given}" for finding in findings)
@@ -89,6 +91,19 @@ def _short_sides(books: Books, row: ContractRow) -> set[bytes]:
         return set()
     owed = [each for each in row.owed if redemption(books, each.asset) is None]
     return {each.payer for each in owed if may_lack(books, each.payer, each.asset, each.total)}
+
+
+def _has_missed_tranche(task: Task, deal: Deal, row: ContractRow) -> bool:
+    """Return whether a loan goes on, with less principal, past a tranche that its lender could not pay."""
+    was = task.before.row(ContractRow, ContractRow.key(task.reference))
+    if row.owed or row.state == was.state or max(deal.positions) == 0:
+        return False
+    money = asset_id(deal.terms.currency)
+    for earlier, each in pairwise(deal.schedule[min(deal.positions) - 1 :] if min(deal.positions) else deal.schedule):
+        if abs(each.principal) > abs(earlier.principal):
+            lender = deal.payer_of(each.amounts[money])
+            return lender in deal.late or may_lack(task.before, lender, money, abs(each.amounts[money]))
+    return False
 
 
 def _blame(task: Task, deal: Deal, row: ContractRow, short: set[bytes]) -> Iterator[str]:
