@@ -17,6 +17,7 @@ from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow
+from p2pledger.ledger.market.features.obligations.rows import DebtCause
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Cause
 from p2pledger.ledger.tables import AssetFlag
@@ -39,6 +40,8 @@ class Deal:
     schedule: list[Payment] | None
     positions: set[int] = field(default_factory=lambda: {0})
     late: set[bytes] = field(default_factory=set)
+    assigned: Counter[bytes] = field(default_factory=Counter)
+    """Claims on the issuer of a redeemed bond that passed to the other side, as part of the open payment."""
     slack: Fraction = Fraction(0)
     """The interest that may have moved to another coupon (``_moved_interest``)."""
 
@@ -69,6 +72,12 @@ class Contracts:
         for each in task.movements:
             if each.cause is not Cause.ORDER and (sign := signs.get((each.source, each.target))):
                 paid[each.asset] += sign * each.amount
+        for debt, change in task.debts:
+            if debt.cause is DebtCause.INCOME and debt.creditor == row.terms.by:
+                deal.assigned[debt.asset] += change
+        if paid or row.ended_ms:
+            paid.update(deal.assigned)
+            deal.assigned.clear()
         short, findings = _short_sides(task.before, row), []
         if task.kind is DueKind.CONTRACT:
             deal.late |= short

@@ -1,6 +1,6 @@
 """No debt vanishes: each decrease is a payment, a set-off or a write-off that the creditor signed.
 
-Three tasks replace a debt by another of equal value: a debt in a redeemed bond becomes one in money, an issuer's debt
+A debt may also be replaced by one of equal value: a debt in a redeemed bond becomes one in money, an issuer's debt
 passes to the party entitled to the income, and a clearing debt becomes a claim on a defaulter's cover.
 """
 
@@ -74,7 +74,13 @@ class Debts:
         if any(unpaid.values()):
             yield "the payment of an obligation did not reach its creditor"
         was, self.open = self.open, dict(block.after.rows(Obligation))
+        passed_on = Counter()  # An issuer's debt may change its creditor, but not its sum.
+        for key, row in {**was, **self.open}.items():
+            if row.cause is DebtCause.INCOME:
+                passed_on[row.reference] += (self.open[key].amount if key in self.open else 0) - left[key]
         for key, row in was.items():
+            if row.cause is DebtCause.INCOME and not passed_on[row.reference]:
+                continue
             amount = self.open[key].amount if key in self.open else 0
             # A close-out by transaction may add to a debt.
             if amount < left[key] or (amount > left[key] and row.cause not in (DebtCause.REPO, DebtCause.CLEARING)):
@@ -111,7 +117,7 @@ def _carried(books: Books, row: Obligation) -> int:
 
 def _is_replaced(task: Task, row: Obligation, amount: int) -> bool:
     """Return whether the task turned this amount of a debt into another debt of equal value."""
-    if task.kind is DueKind.PAY_CLAIMS and row.cause is DebtCause.INCOME:
+    if row.cause is DebtCause.INCOME:
         related = (row.debtor, row.cause, row.reference)
         return not sum(change for each, change in task.debts if (each.debtor, each.cause, each.reference) == related)
     if task.kind is DueKind.DEFAULT and row.cause is DebtCause.CLEARING:
