@@ -48,8 +48,10 @@ class Gate(Enum):
     AMORTISING_BONDS = 5, "A serviced bond may repay its principal in instalments."
     EVENTS_HAPPEN_ONCE = 5, "No calendar change repeats or skips an event of a contract or a serviced bond."
     CONTRACT_DEBTS_SURVIVE = 5, "Debts that collateral does not cover outlive a contract or a repo as obligations."
-    CONTRACT_CLOCKS_FOLLOW_FAULT = 5, "Under a contract or repo, penalties and deadlines run only for a side at fault."
-    CALLED_BONDS_DELIVER_PROCEEDS = 5, "A contract delivers the redemption money in place of a redeemed bond."
+    CONTRACT_CLOCKS_FOLLOW_FAULT = (
+        5,
+        "Contracts and repos penalise only a side at fault, and a contract delivers a redeemed bond's money instead.",
+    )
     COLLATERAL_MEETS_GUARDS = 5, "Collateral of a contract passes only if holder rules and quarantines allow it."
     EXACT_CONTRACT_AMOUNTS = 5, "Amounts owed under contracts and repos are not clipped at 64 bits."
     CLAIMS_NEVER_LAPSE = 5, "A market claim is owed until it is paid, whatever the seller held or received."
