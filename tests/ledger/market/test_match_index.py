@@ -121,7 +121,7 @@ def test_business_goes_on_while_waiting_instructions_are_reindexed():
     purchases = [side("bob", 900 + n) for n in range(4)]
     upload(world, "bob", purchases + [affirm(each, "bob") for each in sales[4:8]])
     world.do([Cancel(each.id, account("alice")) for each in sales[8:11]], "alice")
-    for _ in range(4):
+    for _ in sales:  # The order of the identifiers decides how many blocks it takes.
         world.block()
     assert [legs_of(world.books, state(world, each.id).pair)[1].amount for each in purchases] == [900, 901, 902, 903]
     assert [(key[:4], key[32:]) for key, _ in world.version.scan(Table.MATCHING)] == [(MARKER, sales[11].id)]
