@@ -217,6 +217,7 @@ async def settle_many(folder: Path, count: int, remembered: int, patience_s: flo
             assert await client.wait_settled(ids, patience_s) == outcomes
 
 
+@pytest.mark.slow
 async def test_outcomes_that_are_not_in_memory_are_read_from_the_blocks(tmp_path: Path) -> None:
     await settle_many(tmp_path, 3_100, 1_000, 3 * PATIENCE_S)
 

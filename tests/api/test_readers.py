@@ -40,6 +40,8 @@ from tests.server.small_node import (
     running,
 )
 
+pytestmark = pytest.mark.slow
+
 AUDITOR = "Joint Commission of the Auditors of Both Depositories and of the Interbank Market"
 """A name that does not fit a session."""
 KEYS = {name: Keypair.from_seed(name.encode()[:32].ljust(32)) for name in ("alice", "bob", "carol", AUDITOR)}

@@ -24,6 +24,7 @@ bandwidth_mbit = 4
 """
 
 
+@pytest.mark.slow
 async def test_delays_and_rates_are_those_of_the_manifest(autojump_clock: MockClock) -> None:
     autojump_clock.autojump_threshold = 0.005
     report = await measure(Topology.parse(SMALL), samples=15)

@@ -3,7 +3,11 @@
 import shutil
 from pathlib import Path
 
+import pytest
+
 from tests.cli.commands import Command
+
+pytestmark = pytest.mark.slow
 
 TRADE = ("tx", "trade", "broker-1", "broker-2", "CND100000017@CSDC", 50, "CNY@ICBC", "5012.50")
 

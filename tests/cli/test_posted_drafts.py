@@ -16,6 +16,8 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.responses.keys import DraftLine
 from tests.cli.commands import Command
 
+pytestmark = pytest.mark.slow
+
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 TRADE = {"seller": "broker-1", "buyer": "broker-2", "security": BOND, "quantity": "50", "price": f"5012.50 {CASH}"}
 
@@ -33,7 +35,6 @@ def alone(cluster: sync.Cluster, name: str) -> sync.Ledger:
     return sync.connect(host="127.0.0.1", port=port, genesis=folder, keys=[folder / "keys" / f"{name}.json"])
 
 
-@pytest.mark.slow
 def test_two_programs_trade_and_reports_show_it(cluster: sync.Cluster, p2pledger: Command) -> None:
     with alone(cluster, "broker-1") as seller, alone(cluster, "broker-2") as buyer:
         before, draft = buyer.holdings("broker-2")[BOND], seller.draft("trade", **TRADE)
@@ -117,7 +118,6 @@ def test_key_holders_read_the_posted_draft_offline(cluster: sync.Cluster, p2pled
     assert "without showing" in p2pledger("draft", "sign", file, "--key", key, "-d", tmp_path).talk
 
 
-@pytest.mark.slow
 def test_commands(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> None:
     place, file = ("-d", cluster.directory), tmp_path / "trade.draft"
     p2pledger("tx", "trade", "broker-5", "broker-6", BOND, 1, CASH, "99.50", "--draft", file, *place)

@@ -22,6 +22,8 @@ from p2pledger.server.config import load_genesis
 from tests.cli.commands import Command
 from tests.data.markets import BOND, FINE, FORMULAS, FUND, HUGE, PLAIN, SHARE
 
+pytestmark = pytest.mark.slow
+
 PAGE = Path(__file__).parents[2] / "docs/integrating/export-and-sql.md"
 
 
@@ -153,7 +155,6 @@ def test_names_stay_text_in_csv(run: Command) -> None:
     assert {row["party"] for row in csv.DictReader(text.splitlines())} >= {*PLAIN, *(f"'{name}" for name in FORMULAS)}
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("soffice"), reason="LibreOffice is not installed")
 def test_libreoffice_keeps_the_names_and_computes_nothing(run: Command, tmp_path: Path) -> None:
     def cells(file: Path) -> set[tuple[str, str]]:

@@ -14,6 +14,8 @@ from p2pledger.server.index.past import Past
 from tests.cli.commands import Command
 from tests.data.markets import CASH, FINE, FUND, HUGE, node_of
 
+pytestmark = pytest.mark.slow
+
 Ask = Callable[[str], list[list[Any]]]
 
 
@@ -67,7 +69,6 @@ def test_what_is_refused_is_named(ask: Ask, tmp_path: Path, sql: str, code: str,
     assert ask("select count(*) > 0 from register") == [[True]]
 
 
-@pytest.mark.slow
 def test_a_query_without_end_is_ended(p2pledger: Command, market: Path) -> None:
     endless = "with recursive n(i) as (select 1 union all select i + 1 from n) select count(*) from n"
     done = p2pledger("sql", endless, "--seconds", 1, "--json", "--directory", market)

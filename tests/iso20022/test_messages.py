@@ -29,6 +29,8 @@ from p2pledger.server.index.past import Past
 from p2pledger.sync import Cluster
 from tests.reports.conftest import BOND, CASH, SHARE, Market, at_noon
 
+pytestmark = pytest.mark.slow
+
 KINDS = {"status": ADVICE, "rejection": ADVICE, "confirmation": CONFIRMATION, "holdings": HOLDINGS}
 
 
@@ -243,7 +245,6 @@ def test_cash_accounts_sub_accounts_and_frozen_units(office: Office, cluster: Cl
     assert office.out("holdings", "CSRC").stmt_gnl_dtls.actvty_ind is False
 
 
-@pytest.mark.slow
 def test_messages_wait_for_a_node_and_then_settle_by_themselves_in_a_closed_network() -> None:
     with Cluster(1, seed=7, index=True, processes=False) as cluster:
         office, [node] = Office(cluster.directory, at_noon(cluster)), cluster.nodes

@@ -59,6 +59,7 @@ bodies = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(bodies, st.sets(st.sampled_from(KEYS), min_size=1))
 def test_any_transaction_is_read_back_by_python_and_by_the_core(body: Transaction, signers: set[Keypair]) -> None:
     data = body.sign(signers)

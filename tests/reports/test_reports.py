@@ -8,10 +8,11 @@ import pytest
 from p2pledger.primitives.text.dates import time_of_text
 from tests.reports.conftest import BOND, CASH, LEI, SHARE, Market
 
+pytestmark = pytest.mark.slow
+
 DAY_S = 86_400
 
 
-@pytest.mark.slow
 def test_the_feed_has_every_way_to_trade_and_nothing_that_failed(market: Market) -> None:
     assert market.lines("report", "feed", of="way venue security quantity price value seller buyer") == [
         ("transfer", "", BOND, "50", "100.25", "5012.50", "broker-1", "broker-2"),

@@ -15,6 +15,8 @@ from p2pledger.primitives.names import account_named
 from p2pledger.reports.trail.proof import check_trail, proved_steps, read_records, write_records
 from tests.reports.conftest import BOND, JUDGMENT, SHARE, Market
 
+pytestmark = pytest.mark.slow
+
 
 def changes(step: dict[str, Any], record: str) -> dict[tuple[str, str], tuple[str, str]]:
     return {
@@ -92,7 +94,6 @@ def test_damage_is_found(proof: bytes) -> None:
             check_trail(io.BytesIO(data))
 
 
-@pytest.mark.slow
 def test_no_flipped_bit_gives_another_trail_even_under_a_new_sum(proof: bytes) -> None:
     chance, records = random.Random(2), list(read_records(io.BytesIO(proof)))
     genuine, refused = [(step.actions, step.changes) for step in proved_steps(io.BytesIO(proof))], 0

@@ -221,6 +221,7 @@ def test_reading_changes_nothing(killed: Path) -> None:
     assert {path.name: path.read_bytes() for path in killed.iterdir()} == before
 
 
+@pytest.mark.slow
 def test_a_log_that_another_program_reads_is_not_taken_for_emptied(killed: Path) -> None:
     """SQLite answers "busy" instead of failing. What an interrupted write has left would stay in the log."""
     with closing(sqlite3.connect(killed / "chain.db", isolation_level=None)) as other:

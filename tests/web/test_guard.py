@@ -13,6 +13,8 @@ from p2pledger.web.guard import MOST_BODY_BYTES, Reach
 from p2pledger.web.launcher import folder_of
 from tests.web.conftest import Web, bearer, keypair, served
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("headers", "status", "code"),

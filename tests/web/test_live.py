@@ -16,6 +16,8 @@ from p2pledger.sync import Cluster
 from p2pledger.web import live
 from tests.web.conftest import CND, CNY, Web
 
+pytestmark = pytest.mark.slow
+
 
 @contextmanager
 def reading(web: Web, query: str, **headers: str) -> Iterator[Iterator[dict[str, Any]]]:
@@ -62,7 +64,6 @@ def until(events: Iterator[dict[str, Any]], height: int) -> list[dict[str, Any]]
     raise AssertionError("the stream has ended")
 
 
-@pytest.mark.slow
 def test_a_reader_who_was_away_misses_nothing_and_gets_nothing_twice(cluster: Cluster, web: Web) -> None:
     first, last = trade(cluster), trade(cluster, 12)
     with reading(web, "?account=broker-1&after=0") as events:
@@ -88,7 +89,6 @@ def test_a_reader_who_takes_nothing_for_a_while_goes_on_where_he_was(cluster: Cl
     assert len([event for event in rest if event["event"] == "moved"]) == 40
 
 
-@pytest.mark.slow
 def test_a_hundred_readers_at_once(cluster: Cluster, web: Web) -> None:
     start = web.get("status")["at"]["height"]
     all_there = threading.Barrier(101, timeout=60)

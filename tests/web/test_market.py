@@ -11,6 +11,8 @@ from p2pledger.sync import Cluster
 from tests.web.conftest import PREFIX, Web
 from tests.web.market import BOND, CASH, SHARE
 
+pytestmark = pytest.mark.slow
+
 
 def paged(web: Web, path: str) -> list[Any]:
     page = web.get(path)

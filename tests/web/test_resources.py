@@ -10,6 +10,8 @@ from p2pledger.sync import Cluster
 from tests.web.conftest import CND, CNY, Web, keypair
 from tests.web.market import FUND
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def trade(cluster: Cluster, web: Web) -> Any:
@@ -23,7 +25,6 @@ def held(positions: Any) -> dict[str, str]:
     return {line["asset"]: line["total"] for line in positions["lines"]}
 
 
-@pytest.mark.slow
 def test_positions_at_any_height(web: Web, trade: Any) -> None:
     before, after = (web.get(f"parties/broker-1/positions?at={at}") for at in (trade.height - 1, trade.height))
     assert (held(before)[CND], held(before)[CNY]) == ("1000000", "10000000.00")

@@ -16,6 +16,8 @@ from p2pledger.web import draft_store
 from p2pledger.web.launcher import folder_of
 from tests.web.conftest import CND, CNY, Web, bearer, keypair, served_apart
 
+pytestmark = pytest.mark.slow
+
 
 def signed(cluster: Cluster, amount: str) -> bytes:
     draft = cluster.ledger("broker-1").draft("transfer", source="broker-1", target="broker-2", asset=CNY, amount=amount)
@@ -144,7 +146,6 @@ def test_proofs_hold_for_whoever_knows_the_genesis(cluster: Cluster, web: Web) -
     assert check_finality(data, genesis.hash).header.height == 2
 
 
-@pytest.mark.slow
 def test_proofs_hold_in_later_epochs_and_after_a_restore() -> None:
     short = replace(development_parameters("consortium", "simplex", 1), epoch_blocks=8)
     with (

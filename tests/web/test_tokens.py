@@ -12,6 +12,8 @@ from p2pledger.sync import Cluster
 from p2pledger.web.tokens import LONGEST_MS, Token, read_token
 from tests.web.conftest import CND, CNY, Web, bearer, keypair
 
+pytestmark = pytest.mark.slow
+
 KEY = Keypair.from_seed(bytes(32))
 NOW_MS = 1_800_000_000_000
 
@@ -68,7 +70,6 @@ def wait_for(web: Web, *, is_closed: bool) -> None:
         pass
 
 
-@pytest.mark.slow
 def test_in_a_closed_network_each_reads_what_concerns_him(cluster: Cluster, web: Web, closed: None) -> None:
     one, other, bank = (bearer(web, keypair(cluster, name), name) for name in ("broker-1", "broker-2", "ICBC"))
     done = cluster.ledger("broker-1").transfer("broker-1", "broker-3", CNY, 5).check()

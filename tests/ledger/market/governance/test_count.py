@@ -39,6 +39,7 @@ def winners_by_definition(rankings, options):
     return [one for one in options if not any(best[other, one] > best[one, other] for other in options)]
 
 
+@pytest.mark.slow
 def test_all_7776_ways_of_five_voters_to_rank_three_options():
     ways = cycles = 0
     for rankings in product(permutations((1, 2, 3)), repeat=5):
