@@ -18,6 +18,8 @@ from p2pledger.ledger.rule import BlockContext
 
 def end_record_dates(books: Books, place: BlockContext) -> None:
     """Complete the netting pay-outs of the assets whose record date has passed, and end these record dates."""
+    if books.is_empty(RecordDay.table):  # Every block comes here, and one scan is cheaper than three.
+        return
     pay_out_before_record_days(books, place)
     end_record_days(books, place)
 

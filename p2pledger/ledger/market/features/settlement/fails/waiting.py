@@ -117,7 +117,9 @@ def _add(books: Books, place: BlockContext, identifier: bytes, leg: LegRow, need
 
 def schedule_funded(books: Books, place: BlockContext) -> None:
     """At the end of a block: schedule a check of each funded holding in a sample that moves with the height."""
-    if not place.has(Gate.RETRY_WHEN_FUNDED) or next(queue_heads(books), None) is None:
+    if not place.has(Gate.RETRY_WHEN_FUNDED) or books.is_empty(Waiting.table):
+        return
+    if next(queue_heads(books), None) is None:
         return
     start = Waiting.key(object_id(Settle.code, bytes(32), place.height.to_bytes(16, "big")))
     wrapped = takewhile(lambda head: head[0] <= start, queue_heads(books))
