@@ -1,4 +1,4 @@
-"""Market claims: the income of units that were in the wrong hands when the record day ended passes on by itself.
+"""Market claims: the income of units that were in the wrong hands on the record date passes on by itself.
 
 The tests that name rules version 4 pin its limits. ``test_unpaid_income.py`` has the results of later versions.
 """

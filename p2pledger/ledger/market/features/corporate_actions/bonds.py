@@ -102,7 +102,7 @@ class ServiceBondRule:
     signed by   by, then the asset's depository
     needs       a security that has not matured; terms of a PAM (from version 5 on also LAM, NAM, ANN or LAX) in money
                 of the ledger, without fees, purchase or termination, with at most 1,000 events; a publisher, if the
-                rate floats; a first record day that has not ended
+                rate floats; a first record date that has not ended
     changes     the bond's terms; what earlier terms announced is withdrawn, unless its record day has ended
     refuses     (unknown_register), not_permitted, unknown_asset, zero_amount, unknown_account, bad_action,
                 unknown_calendar, wrong_money, bad_contract (naming what does not fit)

@@ -289,7 +289,7 @@ class DeclareDefaultRule:
     who may     the market's central counterparty, else who made its calendar
     signed by   the same
     needs       a member that is not in default yet
-    changes     as due work: its open trades with members are closed out, its creditors share its cover, unpaid
+    changes     by a task: its open trades with members are closed out, its creditors share its cover, unpaid
                 claims and gains become obligations, surplus cover returns, and its membership ends
     refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting
     """
