@@ -120,6 +120,8 @@ async def propose(errand: Errand) -> DraftAnswer:
     made = None
     if errand.body.removeprefix(b"\xef\xbb\xbf").lstrip()[:1] in (b"{", b"["):
         made = await errand.desk.drafted(await errand.look(lambda look: _operations(look, errand.body)))
+        # The node resolved the names, and may know accounts and assets that the index does not have yet.
+        await errand.wait_indexed((await (await errand.desk.client()).status()).final_height)
 
     def keep(look: Look) -> DraftAnswer:
         found = _as_the_ledger_asks(look, made or Draft.decode(errand.body))

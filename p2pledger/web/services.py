@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
+
+import trio
 
 from p2pledger.web.draft_store import Tray
 from p2pledger.web.node_session import Desk
@@ -16,6 +18,7 @@ from p2pledger.web.read_context import Look
 
 __all__ = ["Errand", "File"]
 
+_INDEX_WITHIN_S: Final = 5.0
 _T = TypeVar("_T")
 Looking: TypeAlias = Callable[[Callable[[Look], Any]], Awaitable[Any]]
 
@@ -39,3 +42,9 @@ class Errand:
         """Does something with a look at the newest state, in a thread."""
         found: _T = await self._looking(do)
         return found
+
+    async def wait_indexed(self, height: int) -> None:
+        """Wait a few seconds at most for the index to reach a height, so that a response agrees with the node."""
+        with trio.move_on_after(_INDEX_WITHIN_S):
+            while await self.look(lambda look: look.height) < height:  # noqa: ASYNC110
+                await trio.sleep(0.03)

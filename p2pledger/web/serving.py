@@ -28,7 +28,9 @@ DRAFTS_FOLDER: Final = "drafts"
 _AT_ONCE: Final = 4
 _NICENESS: Final = 10
 _INDEX_WITHIN_S: Final = 60.0
-"""For which an index is waited for that a node has only just begun."""
+"""How long the start waits for a new node to create its index."""
+_CAUGHT_UP_WITHIN_S: Final = 10.0
+"""How long the start waits for the index to reach the node's height. After that, responses come from a lower one."""
 
 
 async def serve(
@@ -45,6 +47,7 @@ async def serve(
     config.errorlog = logging.getLogger("p2pledger.web")
     config.include_server_header = False
     shelf = await _opened(directory, reach)
+    await trio.to_thread.run_sync(shelf.catch_up, _CAUGHT_UP_WITHIN_S)
     live, desk = Live(shelf), Desk(directory)
     tray = Tray(directory / DRAFTS_FOLDER)
     app: Any = application(shelf, desk, tray, live, reach, at_once=_AT_ONCE)

@@ -6,8 +6,6 @@ import time
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-import trio
-
 from p2pledger.api.client import NotFinalInTime, Outcome
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import encode
@@ -25,8 +23,6 @@ __all__ = ["RESOURCES", "OutcomeAnswer", "Seconds", "delivered"]
 Seconds = Annotated[int, within(0, 60)]
 _LEAST_S: Final = 0.5
 """For which the node is always given time."""
-_INDEX_WITHIN_S: Final = 2.0
-"""For which an answer waits for the index, so that its receiver can read what he has done."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,9 +88,8 @@ async def _told(errand: Errand, signed: SignedTransaction, outcome: Outcome, sta
     title = f"reason_{outcome.code}" if reason is None else reason.title
     at = None if outcome.operation == WHOLE_TRANSACTION or not outcome.code else outcome.operation
     seconds = round(time.monotonic() - begun, 4)
-    with trio.move_on_after(_INDEX_WITHIN_S):
-        while await errand.look(lambda look: look.height) < outcome.height and state == "final":  # noqa: ASYNC110
-            await trio.sleep(0.03)
+    if state == "final":
+        await errand.wait_indexed(outcome.height)
     short: tuple[ShortLine, ...] = ()
     if reason is Reason.INSUFFICIENT_FREE:
         operations = tuple([encode(one.values()) for one in signed.transaction.operations])

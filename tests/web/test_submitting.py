@@ -163,3 +163,12 @@ def test_proofs_hold_in_later_epochs_and_after_a_restore() -> None:
             assert check_holding(data, genesis.hash).finality.header.epoch >= 2
             assert check_finality(web.ask("/api/v1/proofs/blocks/19")[1], genesis.hash).header.epoch == 2
             assert web.get(f"transactions/{done[-1].id.hex()}")["code"] == "ok"
+
+
+def test_a_draft_names_an_asset_that_was_defined_a_moment_ago(cluster: Cluster, web: Web) -> None:
+    token = bearer(web, keypair(cluster, "broker-1"))
+    for asset in ("CHF@ICBC", "NOK@ICBC", "SEK@ICBC"):
+        cluster.ledger("ICBC").market.define(asset=asset, kind="money", decimals=2, issuer="ICBC", name=asset).check()
+        fields = {"source": "broker-1", "target": "broker-2", "asset": asset, "amount": "50"}
+        body = json.dumps({"operations": [{"operation": "transfer", "fields": fields}]}).encode()
+        assert web.post("drafts", body, **token)["operations"][0]["fields"]["amount"] == "50.00"
