@@ -155,7 +155,7 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
         assert programs() == runs
         first, *others = cluster.nodes
         steps = [(first, REPOSITORY), (first, earlier), (first, REPOSITORY), *((name, REPOSITORY) for name in others)]
-        market = Market(cluster, (len(steps) + 2) * TRADES_A_STEP)
+        market = Market(cluster, (len(steps) + 3) * TRADES_A_STEP)
         await open_world(cluster, market.world, timeout_s=PATIENCE_S)
 
         for name, program in steps:
@@ -172,20 +172,22 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
             assert programs() == runs
         await market.settle(TRADES_A_STEP)
 
-        await activate_rules(cluster, NEWEST_RULES_OF[commit])
+        await activate_rules(market, NEWEST_RULES_OF[commit])
         await market.settle(TRADES_A_STEP)
         await use_what_is_new(cluster)
 
         await check(market)
 
 
-async def activate_rules(cluster: Cluster, present: int) -> None:
+async def activate_rules(market: Market, present: int) -> None:
     """A quorum signs for the newest rules. That is a transaction; under version 1, a file that running nodes read."""
+    cluster = market.cluster
     async with cluster.connect() as client:
         assert await rules_of(client) == present
-        epoch = ((await client.status()).final_height + 10) // EPOCH_BLOCKS + 2
-    if present == NEWEST_RULES:
-        return
+        # An idle network makes blocks only for an activation in the earliest open epoch, so none may begin meanwhile.
+        while (height := (await client.status()).final_height) % EPOCH_BLOCKS >= EPOCH_BLOCKS - 10:
+            await market.settle(1)
+    epoch = height // EPOCH_BLOCKS + 2
     proposal = RulesProposal(cluster.genesis.network_id, NEWEST_RULES, epoch)
     for seat in cluster.genesis.validators[:3]:
         proposal = proposal.approved_by(load_node_key(cluster.directory, seat))

@@ -9,6 +9,7 @@ import trio
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SetValidators, approval_message
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.reasons import Reason
 from tests.server.small_node import (
     PATIENCE_S,
     connect,
@@ -31,8 +32,6 @@ async def test_a_joiner_is_let_in_by_the_state_and_votes_from_the_boundary_on(tm
         assert not servers[3].votes
         async with connect(servers[0], genesis) as client:
             await open_books(client, genesis)
-            height = (await client.status()).final_height
-            epoch = height // 5 + 2
             keys = [node_key(index) for index in range(4)]
             seats = tuple(
                 sorted(
@@ -40,12 +39,17 @@ async def test_a_joiner_is_let_in_by_the_state_and_votes_from_the_boundary_on(tm
                     key=lambda seat: seat.key,
                 )
             )
-            message = approval_message(genesis.network_id, epoch, seats)
-            approvals = tuple(sorted((key.public_key, key.sign(message)) for key in keys[:3]))
-            identifier, data = signed(genesis, 50, SetValidators(epoch, seats, approvals))
-            assert (await client.submit([data])).codes == (0,)
-            settled = await client.wait_settled([identifier], PATIENCE_S)
-            assert settled[identifier].code == 0
+            # The next epoch may begin before the transaction is in a block. Then it is signed again.
+            for salt in range(50, 60):
+                epoch = (await client.status()).final_height // 5 + 2
+                message = approval_message(genesis.network_id, epoch, seats)
+                approvals = tuple(sorted((key.public_key, key.sign(message)) for key in keys[:3]))
+                identifier, data = signed(genesis, salt, SetValidators(epoch, seats, approvals))
+                assert (await client.submit([data])).codes == (0,)
+                code = (await client.wait_settled([identifier], PATIENCE_S))[identifier].code
+                if code != Reason.BAD_EPOCH:
+                    break
+            assert code == 0
             while (await client.status()).final_height < 5 * epoch:
                 await trio.lowlevel.checkpoint()
             newest = (await client.status()).final_height
