@@ -138,6 +138,20 @@ def test_a_loan_that_was_never_paid_out_leaves_no_debt() -> None:
     assert (row_of(world, identifier).status, debts(world)) == (ContractStatus.DEFAULTED, {})
 
 
+def test_a_loan_stays_owed_when_a_holiday_moves_its_unpaid_coupon_to_the_day_of_the_payout() -> None:
+    """Found by the simulator: the coupon was taken for an unpaid first exchange, and the loan vanished."""
+    world = founded()
+    world.do(calendar(), "operator")
+    daily = {"cycleOfInterestPayment": "P1D", "nominalInterestRate": "0.365", "maturityDate": day_text(TODAY + 4)}
+    terms = loan(calendar="TARGET", businessDayConvention="CSP", gracePeriod="P0D", **NO_COUPON) | daily
+    identifier = begun(world, agreed(**terms))
+    live(world, TODAY + 2)
+    emptied(world, "bob")
+    world.do(calendar(holidays=(TODAY + 2,)), "operator")
+    live(world, TODAY + 3)
+    assert (row_of(world, identifier).status, debts(world)) == (ContractStatus.DEFAULTED, {("bob", CASH): 10_010})
+
+
 def test_both_principals_of_a_currency_swap_stay_owed_when_it_is_dissolved() -> None:
     world = founded()
     world.do(Issue(OTHER_CASH, account("bob"), 4_000), "cmbc")

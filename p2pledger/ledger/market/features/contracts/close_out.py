@@ -58,7 +58,7 @@ def _has_begun(row: ContractRow, contract: Contract, state: State) -> bool:
     """Whether the first exchange of a loan and its purchase price were paid."""
     first = min((loan.terms.initialExchangeDate for loan, _, _ in _loans_of(contract, state)), default=0)
     start = max(first, contract.terms.purchaseDate or 0) if first else 0
-    return start != state.time or not row.owed
+    return start != state.time or not row.owed or row.is_continued
 
 
 def _outstanding(books: Books, row: ContractRow, contract: Contract, today: int, rate_day: int) -> Counter[bytes]:

@@ -153,7 +153,10 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
 
 def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:
     """The contract after its next moment, with the payments of that moment. They are payable since ``asked_ms``."""
-    events, state = contract.step(State.decode(row.state))
+    before = State.decode(row.state)
+    events, state = contract.step(before)
+    if place.has(Gate.EVENTS_HAPPEN_ONCE):
+        row = replace(row, is_continued=before.rank >= 0 and before.time == state.time)
     exact = {each.asset: each.amount for each in row.rests}
     for event in events:
         if event.payoff:

@@ -106,6 +106,8 @@ class ContractRow(PartRow):
     tried_ms: Annotated[int, since(5)] = 0
     blocked: Annotated[str, since(5)] = ""
     """Why its close-out waits: a missing value if the status is untold, else collateral that may not pass."""
+    is_continued: Annotated[bool, since(5)] = False
+    """Whether a calendar change moved its latest events to a moment whose payments were made before."""
 
     def contract(self, books: Books, place: BlockContext) -> Contract:
         """Return its terms and pending events under today's calendar. InvalidInput if they cannot be computed."""
