@@ -65,6 +65,7 @@ class NetworkStage(stages.Stage):
 
     network: Watched
     rules_version = NEWEST_RULES
+    verifies_signatures = True
 
     def look_at(self, number: int) -> None:
         head = self.network.peers[number].node.head.entry

@@ -63,10 +63,9 @@ def chain() -> Chain:
 
     def executed(parent: core.Version, batches: Sequence[core.Columns], **where: Any) -> Outcome:
         outcome = execute_block(parent, batches, **where)
-        if type(parent) is type(begin.version):  # The stage does it again in the reference core.
-            header = where["header"]
+        header = where["header"]
+        if header.height not in made.versions:  # The stage may repeat a block, or a part of it.
             block: Any = SimpleNamespace(header=header, height=header.height, id=header.height.to_bytes(32, "big"))
-            # Parts of a block are tried before it is executed as a whole: the last time counts.
             made.by_height[header.height] = history_of(block, parent, outcome, batches)
             made.versions[header.height] = outcome.version
         return outcome

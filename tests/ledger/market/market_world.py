@@ -88,6 +88,7 @@ LIMITS = core.Limits(
 RowT = TypeVar("RowT", bound=Row)
 
 
+@cache
 def account(name: str) -> bytes:
     return account_named(name)
 

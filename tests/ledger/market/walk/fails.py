@@ -68,7 +68,7 @@ def _market(room: Room, asset: bytes) -> list[Operation]:
         account("operator"), MARKET, CASH, (account("sse"),), fails.EU_2017_389, (), read_rate("3%"),
         room.pick((0, 400)), retry_minutes=room.pick((0, 0, 60, 1)),
     )  # fmt: skip
-    cut_off = room.pick((minute + 1, minute + 1, 1_440))
+    cut_off = room.pick((minute + 1, minute + 1, min(minute + 300, 1_440)))
     made: list[Operation] = [calendar(MARKET, weekend=(), opening=0, settlement=minute, cut_off=cut_off), rules]
     return [*made, PublishValue(account("sse"), asset_text(asset), room.today, "50")] if room.one_in(2) else made
 

@@ -29,7 +29,7 @@ from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Orig
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import Operation
-from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, SHARE, account
 from tests.ledger.market.trading import calendar
 
 if TYPE_CHECKING:
@@ -73,7 +73,9 @@ def drawn(room: Room, kind: type[Operation]) -> list[Operation]:
 
 def _terms(room: Room, name: str) -> Operation:
     mode, money, central = MARKETS[name]
-    times = tuple(range(room.dice.below(15), 1_440, room.pick((15, 240))))
+    minute = room.now_ms % DAY_MS // 60_000 + room.dice.below(15)
+    soon = range(minute, min(minute + 90, 1_440), 15) if room.one_in(2) else ()
+    times = tuple(sorted({*soon, *range(minute % 360, 1_440, 360)}))
     return netting.SetNetting(account("operator"), name, mode, times, money, central, (), (account("court"),))
 
 

@@ -202,6 +202,7 @@ class Room:
     _books: Books | None = None
     _books_of: core.Version | None = None
     """The state that they were read from."""
+    _held_of: object = None
     _held: list[tuple[bytes, bytes, int]] = field(default_factory=list)
 
     # Chance
@@ -224,6 +225,8 @@ class Room:
         """The books of the newest state; what is read from them once is remembered until the next block."""
         if self._books is None or self._books_of is not self.stage.version:
             self._books, self._books_of = self.stage.books, self.stage.version
+        if self._held_of is not self.stage.spots:
+            self._held_of = self.stage.spots
             self._held = [
                 (asset, holder, free)
                 for (asset, holder, bucket, _), free in self.stage.spots.items()

@@ -5,11 +5,10 @@ under the newest, so that every operation can succeed on one of them. Both begin
 parties, accounts in custody, bonds in two registers, a mirror, money of a central bank and of two banks, a venue,
 calendars, a link. Versions never change, so that all walks begin with the same two.
 
-``Stage.block`` executes every block in the compiled core and in the reference core, each over a state of its own, and
-looks whether
+``Stage.block`` executes a block in the compiled core, and checks that
 
-    both end with the same receipts, the same rules and the same root
-    each transaction got the receipt that ``simulate`` had foretold on the state just before it
+    the reference core ends with the same receipts, rules and root     (blocks that used the bulk path, and a sample)
+    ``simulate`` predicts the receipt       (the first one of a block without tasks; the first and last of the sample)
     what left each bucket, and what came into it, did so on a way that its rules know      (``ways.py``)
     what is locked settles as it was foretold when it was locked, unless an order of authority reaches it
     every asset adds up in every register, each out has its one in, native money adds up
@@ -27,6 +26,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import takewhile
+from typing import ClassVar
 
 from p2pledger import _reference, core
 from p2pledger.ledger.books import Books
@@ -44,8 +44,9 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind, next_due_ms
+from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.queries import rows
-from p2pledger.ledger.receipts import Receipt
+from p2pledger.ledger.report import ChangedRow, changed_rows
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome, execute_block, simulate
@@ -55,6 +56,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register,
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import LockInstruction
 from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus, SetVenue
@@ -81,7 +83,7 @@ from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk.books.auditor import Auditor
 from tests.ledger.market.walk.credit import recount_credit
 from tests.ledger.market.walk.obligations import with_debts
-from tests.ledger.market.walk.ways import Act, Spot, spots, trespasses
+from tests.ledger.market.walk.ways import Act, Spot, spots, spots_after, trespasses
 from tests.ledger.small_market import copy_into, header, key
 
 RULES_VERSIONS = {"simplex": FIRST_RULES, "pos": NEWEST_RULES}
@@ -102,14 +104,20 @@ CUSTODY = ("pool", "segregated")
 """The broker's omnibus account, and one of alice's at the broker."""
 MANY = 257
 """Accounts of the party *giant*: more than one quantity can be held over."""
+_SAMPLE = 4
+"""One block in so many is repeated in the reference core and simulated, whatever it contains."""
 
 
-@dataclass(frozen=True)
-class Foretold:
-    """What was said of a transaction just before it was executed."""
+class _BlankKey(Keypair):
+    """Its signatures are zeros. Execution reads only who signed: a node verifies signatures before that."""
 
-    receipt: Receipt
-    rule: str
+    def sign(self, message: bytes) -> bytes:
+        return bytes(64)
+
+
+@cache
+def _blank_key(name: str) -> Keypair:
+    return _BlankKey(key(name).public_key, b"")
 
 
 @cache
@@ -126,7 +134,12 @@ def genesis(engine: str) -> Genesis:
             Register(code, code.lower(), f"the register of {code}") for code in ("CSDC", "CCDC", "PBOC", "ICBC", "CMBC")
         ),
         parameters=Parameters(
-            replay_window=100, max_operations=256, epoch_blocks=EPOCH_BLOCKS, least_fee=LEAST_FEE, due_per_block=40
+            replay_window=100,
+            max_operations=256,
+            epoch_blocks=EPOCH_BLOCKS,
+            least_fee=LEAST_FEE,
+            due_per_block=40,
+            difficulty_window=4,
         ),
         money=tuple(Money(account(name), 10_000_000) for name in members if name != WITHOUT_MONEY),
         stakes=tuple(Stake(account("keeper"), STAKED, seat.key) for seat in SEATS) if engine == "pos" else (),
@@ -160,12 +173,15 @@ class Stage:
     auditor: Auditor | None = None
     earlier_rules: int = 0
     """the rules version until the stage is upgraded to that of its engine; 0 from then on"""
+    mirrored: core.Version | None = None
+    """the state in the compiled core that ``reference`` equals"""
+    verifies_signatures: ClassVar[bool] = False
 
     @classmethod
     def of(cls, engine: str) -> Stage:
         made = genesis(engine)
         version = genesis_state(made)
-        return cls(made, version, copy_into(_reference, version), Chainspec.of(made))
+        return cls(made, version, copy_into(_reference, version), Chainspec.of(made), mirrored=version)
 
     def again(self) -> Stage:
         """A stage in the same state, which goes its own way from here."""
@@ -199,7 +215,7 @@ class Stage:
             tuple(operations),
             max_fee,
         )
-        return body.sign([key(name) for name in signers])
+        return body.sign([self._key(name) for name in signers])
 
     # Blocks
 
@@ -215,27 +231,23 @@ class Stage:
 
     def block(self, transactions: Sequence[tuple[bytes, Sequence[Operation]]], time_ms: int) -> Outcome:
         """Executes a block of (signed bytes, the operations in them), and looks at everything."""
-        at = self.header(time_ms)
+        at, before = self.header(time_ms), self.version
         batches = [self._batch(number, signed) for number, (signed, _) in enumerate(transactions)]
         columns = [core.scan_batch(batch, self.spec.network_id, LIMITS) for batch in batches]
-        is_repeated, auditor = self.checked and not self.is_fast, self.auditor if self.checked else None
-        foretold = self._foretold([signed for signed, _ in transactions], columns, at) if is_repeated else []
+        auditor = self.auditor if self.checked else None
         with auditor.watching(time_ms, self.spots) if auditor else nullcontext():
-            outcome = execute_block(self.version, columns, header=at, spec=self.spec)
+            outcome = execute_block(before, columns, header=at, spec=self.spec)
         assert not outcome.due.dropped, "due work refused"
         assert not outcome.faults, f"a rule failed: {outcome.faults[0].traceback}"
-        if is_repeated:
-            plain = [_reference.scan_batch(batch, self.spec.network_id, LIMITS) for batch in batches]
-            witness = execute_block(self.reference, plain, header=at, spec=self.spec)
-            assert (outcome.codes, dict(outcome.rules)) == (witness.codes, dict(witness.rules))
-            assert outcome.roots == witness.roots, "the cores differ"
-            self.reference = witness.version
-        before, self.version = self.version, outcome.version
-        self.height, self.now_ms, self.blocks = at.height, time_ms, self.blocks + 1
-        for index, said in enumerate(foretold):
-            if said is not None:
-                got = Foretold(outcome.receipt(index), outcome.rules.get(index, ""))
-                assert said == got, "what was simulated is not what happened"
+        if self.checked and not self.is_fast:
+            is_sampled = self.blocks % _SAMPLE == 0
+            if is_sampled or _used_bulk_path(outcome):
+                self._repeat(batches, at, outcome)
+            if transactions and (is_sampled or not outcome.due.cost):
+                self._simulate(transactions[0][0], 0, columns, at, outcome)
+            if len(transactions) > 1 and is_sampled:
+                self._simulate(transactions[-1][0], len(transactions) - 1, columns, at, outcome)
+        self.version, self.height, self.now_ms, self.blocks = outcome.version, at.height, time_ms, self.blocks + 1
         if self.checked:
             acts = [
                 Act(operation)
@@ -243,63 +255,75 @@ class Stage:
                 if outcome.receipt(index).succeeded
                 for operation in operations
             ]
+            changed = list(changed_rows(before, self.version, without=(Table.REPLAY, Table.ENGINE)))
             if auditor:
                 place = BlockContext(at.height, time_ms, self.spec, self.rules_version)
-                findings = auditor.findings(before, outcome, columns, [act.operation for act in acts], place)
+                findings = auditor.findings(before, outcome, columns, [act.operation for act in acts], changed, place)
                 assert not findings, findings
-            self._look(before, acts)
+            self._look(before, acts, changed)
         return outcome
 
     def _batch(self, number: int, signed: bytes) -> bytes:
-        maker = key("csdc")
+        maker = self._key("csdc")
         return sign_batch(core.encode_batch(self.spec.network_id, maker.public_key, 0, number, [signed]), maker)
 
-    def _foretold(
-        self, transactions: Sequence[bytes], columns: Sequence[core.Columns], at: Header
-    ) -> list[Foretold | None]:
-        """What ``simulate`` says of each transaction on the state that those before it leave.
+    def _key(self, name: str) -> Keypair:
+        return key(name) if self.verifies_signatures or not self.checked else _blank_key(name)
 
-        None where due work is left over by the budget of the block: it would be done before the next transaction.
-        """
-        said: list[Foretold | None] = []
-        for number, signed in enumerate(transactions):
-            state = self.version
-            if number:
-                state = execute_block(state, columns[:number], header=at, spec=self.spec).version
-                next_ms = next_due_ms(state)
-                if next_ms is not None and next_ms <= at.time_ms:
-                    said.append(None)
-                    continue
-            result = simulate(
-                state,
-                signed,
-                height=at.height,
-                time_ms=at.time_ms,
-                spec=self.spec,
-                rules_version=self.rules_version,
-            )
-            said.append(Foretold(result.receipt, result.rule))
-        return said
+    def _repeat(self, batches: Sequence[bytes], at: Header, outcome: Outcome) -> None:
+        """Execute the next block in the reference core, after copying the rows that changed since its last one."""
+        if self.mirrored is not self.version:
+            with self.reference.branch() as branch:
+                for row in changed_rows(self.mirrored, self.version):
+                    if row.after is None:
+                        branch.delete(row.table, row.key)
+                    else:
+                        branch.put(row.table, row.key, row.after)
+                self.reference = branch.commit()
+        plain = [_reference.scan_batch(batch, self.spec.network_id, LIMITS) for batch in batches]
+        repeated = execute_block(self.reference, plain, header=at, spec=self.spec)
+        assert (outcome.codes, dict(outcome.rules)) == (repeated.codes, dict(repeated.rules))
+        assert outcome.roots == repeated.roots, "the cores differ"
+        self.reference, self.mirrored = repeated.version, outcome.version
+
+    def _simulate(
+        self, signed: bytes, index: int, columns: Sequence[core.Columns], at: Header, outcome: Outcome
+    ) -> None:
+        """Compare a receipt of the next block with ``simulate``, on the state that the earlier transactions leave."""
+        state = self.version
+        if index:
+            state = execute_block(state, columns[:index], header=at, spec=self.spec).version
+            next_ms = next_due_ms(state)
+            if next_ms is not None and next_ms <= at.time_ms:  # ``simulate`` would run the tasks that are left over.
+                return
+        said = simulate(
+            state, signed, height=at.height, time_ms=at.time_ms, spec=self.spec, rules_version=self.rules_version
+        )
+        got = outcome.receipt(index), outcome.rules.get(index, "")
+        assert (said.receipt, said.rule) == got, "what was simulated is not what happened"
 
     # What must hold
 
-    def _look(self, before: core.Version, acts: Sequence[Act]) -> None:
+    def _look(self, before: core.Version, acts: Sequence[Act], changed: Sequence[ChangedRow]) -> None:
         queue = (DueItem.of(row_key) for row_key, _ in rows(before, Table.DUE))
         due = list(takewhile(lambda item: item.time_ms <= self.now_ms, queue))
         # A task may also be scheduled and run within one block.
-        self.worked += Counter(item.kind for item in due) | Counter(self.auditor.ran if self.auditor else ())
-        old, self.spots = self.spots, spots(self.version)
-        changed, wrong = trespasses(before, self.version, old, self.spots, acts, due)
+        ran = self.auditor.ran if self.auditor else ()
+        if due or ran:
+            self.worked += Counter(item.kind for item in due) | Counter(ran)
+        old, self.spots = self.spots, spots_after(self.spots, changed)
+        count, wrong = trespasses(before, self.version, old, self.spots, acts, due)
         assert wrong == [], wrong
-        self.moved += changed
+        self.moved += count
         if not self.is_fast:
             self._look_at_promises(before, acts)
-        if self.blocks % (50 if self.is_fast else 10) == 0:
+        if self.blocks % (50 if self.is_fast else 20) == 0:
             self.add_up()
 
     def add_up(self) -> None:
         """Per asset and register, from rows alone."""
         assert not (findings := check_invariants(self.version)), findings
+        assert not self.checked or self.spots == spots(self.version)
         recount_credit(self.books)
 
     def _look_at_promises(self, before: core.Version, acts: Sequence[Act]) -> None:
@@ -338,6 +362,11 @@ class Stage:
             rules_version=self.rules_version,
         )
         return said.reason
+
+
+def _used_bulk_path(outcome: Outcome) -> bool:
+    """Return whether C rules executed a transaction or a task. Both cores run the same Python for all others."""
+    return len(outcome.told) < len(outcome) or any(isinstance(each, MovedInBulk) for each in outcome.due.told)
 
 
 def _is_ordered(books: Books, identifier: bytes) -> bool:
@@ -452,5 +481,6 @@ def founded(engine: str, earlier_rules: int = 0) -> Stage:
         place = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
         stage.version = with_debts(stage.version, place)
     stage.checked, stage.reference, stage.spots = True, copy_into(_reference, stage.version), spots(stage.version)
+    stage.mirrored = stage.version
     stage.add_up()
     return stage

@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import cache
 
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.market.faults import FAULT_OPERATIONS
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema import forms
+from p2pledger.primitives.schema.forms import Operation
 
 BEYOND = {
     Reason.RESTRICTED: "no rule refuses so any more: what flags forbid, guards refuse by reasons of their own",
@@ -21,6 +23,8 @@ BEYOND = {
 """Reasons of receipts that no walk can meet, and why."""
 
 RECEIPTS = tuple(reason for reason in Reason if reason.is_of_receipts)
+_WANTED = tuple(reason.title for reason in RECEIPTS if reason not in BEYOND)
+operation_name = cache(forms.operation_name)
 
 
 @dataclass
@@ -46,6 +50,10 @@ class Tally:
         self.refused[title] += 1
         self.pairs[name, title] += 1
 
+    def add(self, other: Tally) -> None:
+        for name, count in vars(other).items():
+            setattr(self, name, getattr(self, name) + count)
+
     def missing(self) -> list[str]:
         """Operations that never succeeded, due work that never came, and reasons that never occurred but could."""
         # Parked tasks and detached record dates exist only after a fault, which fails the walk.
@@ -53,9 +61,7 @@ class Tally:
         tasks = [kind.name.lower() for kind in DueKind if kind is not DueKind.RECORD_DATE]
         lacking = [f"operation {name}" for name in names if not self.succeeded[name]]
         lacking += [f"due work {name}" for name in tasks if not self.worked[name]]
-        return lacking + [
-            f"reason {reason.title}" for reason in RECEIPTS if reason not in BEYOND and not self.refused[reason.title]
-        ]
+        return lacking + [f"reason {title}" for title in _WANTED if not self.refused[title]]
 
     def table(self) -> str:
         """For people: an operation a line, with how often it succeeded and why it was refused; then all reasons."""

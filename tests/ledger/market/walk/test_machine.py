@@ -1,4 +1,4 @@
-"""A state machine of Hypothesis over all operations: 10,000 steps in short stories, each on a fresh stage.
+"""A state machine of Hypothesis over all operations: 10,000 transactions in short stories, each on a fresh stage.
 
 What to do next is drawn in the room that the seeded walk uses too; all that must hold is looked at by the stage, after
 every block. A story that breaks something is shrunk to its shortest form. Run with ``-s`` for the table of what
@@ -8,6 +8,7 @@ occurred; an operation or a refusal that never did is a failure.
 from __future__ import annotations
 
 from collections import Counter
+from functools import cache
 from typing import ClassVar
 
 import pytest
@@ -20,13 +21,13 @@ from tests.ledger.market.walk.rare import complete
 from tests.ledger.market.walk.room import KINDS, SeededDice
 from tests.ledger.market.walk.stage import ENGINES
 from tests.ledger.market.walk.tally import Tally
-from tests.ledger.market.walk.walker import Walker
+from tests.ledger.market.walk.walker import Walker, cached_rows
 
 STEPS = 10_000
-STORY_STEPS = 100
+STORY_STEPS = 60
 STORIES = 10
 """In one series. From the eleventh on Hypothesis would vary those that it has, and tell each of them seven times."""
-SERIES = 11
+MAX_SERIES = 20
 CHANCE = st.tuples(*[st.integers(0, 99)] * 8).map(lambda parts: sum(part * 100**at for at, part in enumerate(parts)))
 """A number for each step, from which all choices in it follow. A story shrinks by whole steps, and by their kinds.
 
@@ -35,6 +36,7 @@ was loaded, and the stories would be others with each constant and with each tes
 """
 
 
+@cache
 def _kinds(first: int, last: int) -> tuple[type[Operation], ...]:
     return tuple(kind for kind in KINDS if first <= kind.code <= last)
 
@@ -57,7 +59,8 @@ class Market(RuleBasedStateMachine):
         return self.walker
 
     def _step(self, chance: int, first: int, last: int) -> None:
-        self._throw(chance).operate(_kinds(first, last))
+        walker = self._throw(chance)
+        (walker.fill if walker.room.one_in(2) else walker.operate)(_kinds(first, last))
 
     @rule(chance=CHANCE)
     def hold_and_transfer(self, chance: int) -> None:
@@ -105,7 +108,7 @@ class Market(RuleBasedStateMachine):
 
     @rule(chance=CHANCE)
     def pay_debts_and_retry_tasks(self, chance: int) -> None:
-        self._step(chance, 128, 139)
+        self._step(chance, 128, 255)
 
     @rule(chance=CHANCE)
     def govern_and_recover(self, chance: int) -> None:
@@ -135,12 +138,12 @@ class Market(RuleBasedStateMachine):
 @pytest.mark.slow
 def test_whatever_everybody_does_the_books_add_up_and_nothing_is_refused_that_was_promised() -> None:
     Market.tally = Tally()
-    for number in range(SERIES):
-        tell(number)
-    assert Market.tally.steps >= STEPS
+    series = iter(range(MAX_SERIES))
+    while Market.tally.steps < STEPS:
+        tell(next(series))
     complete(Market.tally)
     # A reason without a deliberate draw may need more stories.
-    for number in range(SERIES, 2 * SERIES):
+    for number in series:
         if missing := Market.tally.missing():
             print(f"after {number} series still missing: {', '.join(missing)}")
             tell(number)
@@ -148,6 +151,7 @@ def test_whatever_everybody_does_the_books_add_up_and_nothing_is_refused_that_wa
     assert Market.tally.missing() == []
 
 
+@cached_rows()
 def tell(number: int) -> None:
     """One series of stories."""
     run_state_machine_as_test(

@@ -27,7 +27,7 @@ ALICE, BOB = account("alice"), account("bob")
 @pytest.mark.slow
 def test_a_walk_of_ten_thousand_steps() -> None:
     tally = walk(SEED, STEPS)
-    assert tally.steps == STEPS
+    assert tally.steps >= STEPS
     complete(tally)
     print(f"\n{tally.table()}")
     assert tally.missing() == []

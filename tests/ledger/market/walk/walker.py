@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import lru_cache
 
+from p2pledger.ledger import books
 from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.walk.books.auditor import Auditor
 from tests.ledger.market.walk.episodes import Episode, draw_episode
@@ -16,8 +19,14 @@ LEG_STEPS = 500
 """Transactions of the seeded walk on one stage, before the next one begins."""
 LEGS = (("simplex", 0), ("pos", 0), ("pos", 4), ("simplex", 0), ("pos", 0))
 """The stages in turn: the engine, and the rules version before an upgrade in mid-leg (0: no upgrade)."""
+_MAX_FILL = 8
+"""Transactions in a block."""
+_EPISODE_STEPS = 200
+"""An episode begins only if so many steps are left, so that most reach their end."""
 _PACE_MS = 59 * MINUTE_MS
 """A task that is over an hour late proves an outage."""
+
+Signed = tuple[bytes, tuple[Operation, ...]]
 
 
 @dataclass
@@ -40,8 +49,9 @@ class Walker:
             if not self.stage.earlier_rules or all(each.needed_rules() <= self.stage.rules_version for each in drawn):
                 return drawn
 
-    def send(self, transactions: Sequence[tuple[bytes, tuple[Operation, ...]]], time_ms: int) -> None:
+    def send(self, transactions: Sequence[Signed], time_ms: int) -> None:
         outcome = self.stage.block(transactions, time_ms)
+        self.tally.others[f"transactions under rules version {self.stage.rules_version}"] += len(transactions)
         for index, (_, operations) in enumerate(transactions):
             self.tally.note(outcome.receipt(index), operations)
 
@@ -54,10 +64,12 @@ class Walker:
         operations = [operation for _ in range(2) for operation in self.draw()]
         self.send([self.room.transaction(operations)], self.room.moment_of_next_block())
 
-    def fill(self) -> None:
+    def fill(self, kinds: Sequence[type[Operation]] = KINDS) -> None:
         """A block of several transactions."""
-        count = self.room.pick((2, 3, 4))
-        self.send([self.room.transaction(self.draw()) for _ in range(count)], self.room.moment_of_next_block())
+        self.send(self._several(2 + self.room.dice.below(_MAX_FILL - 1), kinds), self.room.moment_of_next_block())
+
+    def _several(self, count: int, kinds: Sequence[type[Operation]] = KINDS) -> list[Signed]:
+        return [self.room.transaction(self.draw(kinds)) for _ in range(count)]
 
     def be_careless(self) -> None:
         """A transaction that breaks a rule of all transactions."""
@@ -68,12 +80,12 @@ class Walker:
         self.send([], self.room.moment_of_next_block())
 
     def play(self, episode: Episode, kinds: Sequence[type[Operation]] = KINDS) -> Iterator[None]:
-        """Play an episode, and yield after each block. Its spare blocks get a transaction of these kinds, if any."""
+        """Play an episode, and yield after each block. Its spare blocks get transactions of these kinds, if any."""
         stage, room = self.stage, self.room
 
         def send(operations: Sequence[Operation], time_ms: int) -> None:
-            operations = operations or (self.draw(kinds) if kinds else ())
-            self.send([room.transaction(operations)] if operations else [], time_ms)
+            spare = room.pick((1, 2, 4)) if kinds and not operations else 0
+            self.send([room.transaction(operations)] if operations else self._several(spare, kinds), time_ms)
 
         self.tally.others["episodes"] += 1
         for time_ms, cue in episode.cues:
@@ -101,37 +113,62 @@ class Walker:
         """Make random blocks and episodes for ever, and yield after each block. ``last`` is the caller's last step."""
         room = self.room
         while True:
-            if self.stage.auditor and room.one_in(120):
+            if self.stage.auditor and last - self.tally.steps > _EPISODE_STEPS and room.one_in(60):
                 yield from self.play(draw_episode(room))
             match room.dice.below(20):
-                case 0:
+                case 0 | 1:
                     yield self.be_careless()
-                case 1 | 2:
+                case 2 | 3:
                     yield self.operate_together()
-                case 3 if last - self.tally.steps >= 4:
-                    yield self.fill()
                 case 4:
                     yield self.wait()
+                case number if number < 13 and last - self.tally.steps >= _MAX_FILL:
+                    yield self.fill()
                 case _:
                     yield self.operate()
 
 
-def walk(seed: int, steps: int, *, is_fast: bool = False, first_leg: int = 0) -> Tally:
-    """A walk of a seed, without Hypothesis. Each leg has a fresh stage and its own generator, so it can be rerun."""
-    tally = Tally()
-    for leg in range(first_leg, first_leg + (steps + LEG_STEPS - 1) // LEG_STEPS):
-        engine, earlier_rules = LEGS[leg % len(LEGS)]
-        walker = Walker.on(engine, SeededDice.of(seed + (leg << 64)), tally, earlier_rules, is_fast=is_fast)
-        last = min(steps, tally.steps + LEG_STEPS)
-        upgrade_at = tally.steps + 100 + walker.room.dice.below(200) if earlier_rules else last
-        try:
+def walk_leg(seed: int, leg: int, steps: int, tally: Tally, *, is_fast: bool = False) -> None:
+    """Walk on a fresh stage, with a generator of the leg's own, so that it can be repeated alone."""
+    engine, earlier_rules = LEGS[leg % len(LEGS)]
+    walker = Walker.on(engine, SeededDice.of(seed + (leg << 64)), tally, earlier_rules, is_fast=is_fast)
+    first, last = tally.steps, tally.steps + steps
+    upgrade_at = first + 100 + walker.room.dice.below(200) if earlier_rules else last
+    try:
+        with cached_rows():
             for _ in walker.steps(last):
                 if tally.steps >= last:
                     break
                 if tally.steps >= upgrade_at:
                     walker.upgrade()
             walker.finish()
-        except Exception as error:
-            error.add_note(f"At height {walker.stage.height}. To repeat it: --seed {seed} --first-leg {leg}")
-            raise
+    except Exception as error:
+        error.add_note(f"At height {walker.stage.height}. To repeat it: {command(seed, leg, steps, is_fast=is_fast)}")
+        raise
+
+
+def command(seed: int, leg: int, steps: int, *, is_fast: bool) -> str:
+    return f"python -m tests.ledger.market.walk --seed {seed} --first-leg {leg} --steps {steps}{' --fast' * is_fast}"
+
+
+def legs(steps: int, first_leg: int = 0) -> list[tuple[int, int]]:
+    """Return the number and the length of each leg of a walk."""
+    return [(first_leg + done // LEG_STEPS, min(LEG_STEPS, steps - done)) for done in range(0, steps, LEG_STEPS)]
+
+
+def walk(seed: int, steps: int, *, is_fast: bool = False) -> Tally:
+    """A walk of a seed, without Hypothesis. The first finding raises."""
+    tally = Tally()
+    for leg, length in legs(steps):
+        walk_leg(seed, leg, length, tally, is_fast=is_fast)
     return tally
+
+
+@contextmanager
+def cached_rows() -> Iterator[None]:
+    """Decode equal bytes of a row once. Rows are immutable, and rules, draws and checks all read the same ones."""
+    decoded, books._decoded = books._decoded, lru_cache(maxsize=20_000)(books._decoded)
+    try:
+        yield
+    finally:
+        books._decoded = decoded

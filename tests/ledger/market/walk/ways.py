@@ -35,7 +35,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import Any
 
 from p2pledger import core
@@ -61,6 +60,7 @@ from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Leg
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.queries import rows
+from p2pledger.ledger.report import ChangedRow
 from p2pledger.ledger.tables import Holding, Lock, Table
 from p2pledger.primitives.chain.transactions import Issue, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockUnits
@@ -102,22 +102,35 @@ class Ways:
         self.enter(asset, account, bucket, amount, reference)
 
 
-_free_of = lru_cache(maxsize=4_096)(lambda row: Holding.decode(row).free)
-_locked_of = lru_cache(maxsize=4_096)(lambda row: Lock.decode(row).amount)
-_encumbrance_of = lru_cache(maxsize=4_096)(Encumbrance.decode)
+_BUCKET_TABLES = Table.HOLDINGS, Table.LOCKS, Table.ENCUMBRANCES
 
 
 def spots(version: core.Version) -> dict[Spot, int]:
     """Where all units lie, from the rows. A holding without free units keeps its free spot, of zero."""
-    found: dict[Spot, int] = {
-        (row_key[:16], row_key[16:], FREE, b""): _free_of(row) for row_key, row in rows(version, Table.HOLDINGS)
-    }
-    for row_key, row in rows(version, Table.LOCKS):
-        found[row_key[:16], row_key[16:48], LOCKED, row_key[48:]] = _locked_of(row)
-    for row_key, row in rows(version, Table.ENCUMBRANCES):
-        held = _encumbrance_of(row)
-        found[row_key[:16], row_key[16:48], held.bucket, row_key[48:]] = held.amount
-    return found
+    return dict(_spot_of(table, *row) for table in _BUCKET_TABLES for row in rows(version, table))
+
+
+def spots_after(old: dict[Spot, int], changed: Sequence[ChangedRow]) -> dict[Spot, int]:
+    """Return the spots after these changes of rows; ``old`` itself if no units moved."""
+    new = old
+    for row in changed:
+        if row.table not in _BUCKET_TABLES:
+            continue
+        new = dict(old) if new is old else new
+        if row.before is not None:
+            del new[_spot_of(row.table, row.key, row.before)[0]]
+        if row.after is not None:
+            spot, new[spot] = _spot_of(row.table, row.key, row.after)
+    return new
+
+
+def _spot_of(table: Table, key: bytes, row: bytes) -> tuple[Spot, int]:
+    if table is Table.HOLDINGS:
+        return (key[:16], key[16:], FREE, b""), Holding.decode(row).free
+    if table is Table.LOCKS:
+        return (key[:16], key[16:48], LOCKED, key[48:]), Lock.decode(row).amount
+    held = Encumbrance.decode(row)
+    return (key[:16], key[16:48], held.bucket, key[48:]), held.amount
 
 
 def trespasses(
@@ -130,7 +143,9 @@ def trespasses(
 ) -> tuple[int, list[str]]:
     """How many spots changed between two versions, of which these are the spots, and what of it happened on no way that
     there is, in sentences."""
-    changes = {spot: new.get(spot, 0) - old.get(spot, 0) for spot in old.keys() | new.keys()}
+    if new is old:
+        return 0, []
+    changes = {spot: new.get(spot, 0) - old.get(spot, 0) for spot, _ in old.items() ^ new.items()}
     changes = {spot: change for spot, change in changes.items() if change}
     if not changes:
         return 0, []

@@ -13,8 +13,6 @@ from contextlib import contextmanager
 from copy import copy
 from functools import partial
 
-import pytest
-
 from p2pledger import core
 from p2pledger.ledger import report
 from p2pledger.ledger.books import Books
@@ -50,18 +48,23 @@ class Auditor:
         """Follow the scheduled tasks of one execution of a block. ``spots`` are the holdings before it."""
         self.ran.clear()
         self._income.take_registers(time_ms, spots, self._debts.open.values())
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(agenda, "HANDLERS", self._handlers)
+        handlers, agenda.HANDLERS = agenda.HANDLERS, self._handlers
+        try:
             yield
+        finally:
+            agenda.HANDLERS = handlers
 
     def _run(self, kind: DueKind, handler: Handler, books: Books, place: BlockContext, reference: bytes) -> int:
         self.ran.append(kind)
         before = copy(books)
         before.back_to(books.mark())  # A journal of its own, which stays empty.
         cost = handler(books, place, reference)
-        was, self._debts.open = self._debts.open, dict(books.rows(Obligation))
+        was, changes = self._debts.open, []
+        if books.mark().get(Obligation.table):
+            self._debts.open = dict(books.rows(Obligation))
+            changes = differences(was, self._debts.open)
         movements = [each for each in books.told if isinstance(each, Movement)]
-        task = Task(kind, reference, place.time_ms, before, books, movements, differences(was, self._debts.open))
+        task = Task(kind, reference, place.time_ms, before, books, movements, changes)
         self.counts["changes of debts by scheduled tasks"] += len(task.debts)
         for book in (self._debts, self._income, self._contracts):
             self._findings += book.task(task)
@@ -73,6 +76,7 @@ class Auditor:
         outcome: Outcome,
         batches: Sequence[core.Columns],
         operations: Sequence[Operation],
+        changed: Sequence[report.ChangedRow],
         place: BlockContext,
     ) -> list[str]:
         """Enter the block that was watched, and return a sentence for each fault in it."""
@@ -84,7 +88,7 @@ class Auditor:
             Books(after),
             operations,
             [each.movement for each in report.movements(outcome, batches)],
-            list(report.changed_rows(before, after)),
+            changed,
             has_backlog=next_ms is not None and next_ms < place.time_ms,
         )
         self._contracts.enter(block)

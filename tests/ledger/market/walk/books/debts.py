@@ -46,7 +46,7 @@ class Debts:
                 yield f"the debts of {debtor} to {creditor} fell by {fallen[pair]}, and {paid[pair]} was paid"
 
     def block(self, block: Block) -> Iterator[str]:
-        if block.operations:
+        if block.operations or any(block.changed(Obligation)):
             yield from self._transactions(block)
         yield from self._clearing(block)
         yield from _penalties(block)
