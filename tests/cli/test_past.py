@@ -16,6 +16,7 @@ from p2pledger.primitives.names import account_named, object_id
 from p2pledger.sync import Cluster, Ledger
 from tests.cli.commands import Command, Done
 from tests.cluster.test_contracts import loan
+from tests.cluster.waiting import wait_at_rest
 
 pytestmark = pytest.mark.slow
 
@@ -130,9 +131,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
         assert done.code in (0, 1), done.talk
         return done
 
-    height = -1
-    while height != (height := ask("money supply").values["height"]):
-        pass  # An empty block follows a transaction, and then the network rests.
+    height = cluster.portal.call(wait_at_rest, cluster.inner)
     then = {name: ask(name).values for name in asked}
     ledger.transfer("broker-1", "broker-2", BOND, 999_000).check()
     ledger.market.cancel(by="broker-1", instruction="T-1").check()

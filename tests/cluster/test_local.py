@@ -19,6 +19,7 @@ from p2pledger.primitives.chain.transactions import Transaction, delivery_versus
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import asset_id
 from p2pledger.storage.lock import DirectoryLock
+from tests.cluster.waiting import wait_at_rest
 
 SHARE, MONEY = "CNE100000007@CSDC", "CNY@ICBC"
 
@@ -68,15 +69,14 @@ async def held(client: Client, cluster: Cluster, member: str) -> int:
 
 async def wait_one_state(cluster: Cluster) -> tuple[int, bytes]:
     """The height and the root at which all nodes stand when they have come to rest."""
-    with trio.fail_after(30):
-        while True:
-            standing = set()
-            for node in cluster.nodes:
-                async with cluster.connect("broker-1", node) as client:
-                    status = await client.status()
-                    standing.add((status.final_height, status.state_root, status.held_batches))
-            if len(standing) == 1 and (one := standing.pop())[2] == 0:
-                return one[0], one[1]
+    height, roots = await wait_at_rest(cluster), set()
+    for node in cluster.nodes:
+        async with cluster.connect("broker-1", node) as client:
+            status = await client.status()
+        assert (status.final_height, status.held_batches) == (height, 0)
+        roots.add(status.state_root)
+    [root] = roots
+    return height, root
 
 
 async def test_a_cluster_settles_survives_a_kill_and_goes_on_where_it_stopped(tmp_path: Path) -> None:

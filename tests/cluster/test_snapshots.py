@@ -16,6 +16,7 @@ from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.snapshots import World, finish, prepare, put_back, remove, snapshots_in, take
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
+from tests.cluster.waiting import wait_at_rest
 
 pytestmark = pytest.mark.slow
 
@@ -62,6 +63,7 @@ async def test_the_world_goes_back_as_a_whole(processes: bool) -> None:
         other = await cluster.ledger("broker-1", "VENUE-B")
         assert await held(other) == 1_000_000
         await sell(other, 4)
+        await wait_at_rest(cluster)
         assert await held(ledger) == 1_000_000 - 4
 
 

@@ -13,6 +13,7 @@ from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.server import write_config
 from p2pledger.server.config import NETWORK_FILE, load_config, load_network
 from p2pledger.server.tracing import TRACE_FILE, Tracer, clock_us, read_trace
+from tests.server.grown import caught_up
 from tests.server.small_node import BANK_KEY, connect, genesis_of, make_directory, open_books, running
 
 KEY, BATCH, BLOCK = (bytes([number]) * 32 for number in (1, 2, 3))
@@ -82,6 +83,7 @@ async def test_two_nodes_write_what_happens_to_batches_and_blocks_over_a_shaped_
             await server.wait_ready()
         async with connect(servers[0], genesis, BANK_KEY) as client:
             await open_books(client, genesis)
+        await caught_up(servers[1], servers[0])  # The last votes are still on the link.
     lines = Timelines(read_trace(config.directory / TRACE_FILE) for config in configs)
     assert lines.nodes == ["node-0", "node-1"]
     batches = [batch for block in lines.blocks for batch in lines.batches_of.get(block, ())]
