@@ -28,14 +28,15 @@ pytestmark = pytest.mark.slow
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 COMPUTED = "=1+1"
 TODAY = datetime.now(UTC).date()
-DAYS = ("--from", str(TODAY), "--to", str(TODAY + timedelta(days=1)))  # It may be midnight meanwhile.
+DAYS = ("--from", str(TODAY), "--to", str(TODAY + timedelta(days=2)))
+"""The market trades tomorrow, and midnight may pass between this import and its start."""
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     """A market in which broker-1 has dealt in all ways, once each."""
     with Cluster(1, seed=7, index=True, members=[MemberPlan(COMPUTED, ("broker",))]) as made:
-        ledger = made.ledger("broker-1")
+        ledger, day = made.ledger("broker-1"), str(at_noon(made))
         market = ledger.market
         ledger.trade("broker-1", "broker-2", BOND, 50, price="5012.50 CNY@ICBC").check()
         ledger.transfer("broker-1", COMPUTED, CASH, "1.25").check()
@@ -47,8 +48,8 @@ def cluster() -> Iterator[Cluster]:
         ]
         for reference in ("T-1", "T-2"):
             market.instruct(
-                by="broker-1", origin="party", counterparty="broker-2", reference=reference, trade_day=str(TODAY),
-                settle_day=str(TODAY), calendar="", tolerance=0, leg_count=2, legs=legs,
+                by="broker-1", origin="party", counterparty="broker-2", reference=reference, trade_day=day,
+                settle_day=day, calendar="", tolerance=0, leg_count=2, legs=legs,
             ).check()  # fmt: skip
             found = ledger.portal.call(ledger.inner.client.instruction_list)
             [told] = [each.line.id for each in found.statement.lines if each.line.reference == reference]
@@ -144,9 +145,10 @@ def test_what_makes_no_sense_is_told(
 def test_movements_that_are_missing_are_noticed(p2pledger: Command, cluster: Cluster) -> None:
     """Both ends come from the state, and the movements from elsewhere."""
     account = cluster.ledger().names().accounts["broker-2"]
+    issue, *_ = cluster.ledger("broker-2").events("broker-2", asset=CASH, until="now")  # Waits for the index.
     [path] = cluster.directory.rglob(INDEX_FILE)
     with closing(sqlite3.connect(path)) as file, file:
-        file.execute("DELETE FROM entries WHERE account = ? AND height = 3", (account,))
+        file.execute("DELETE FROM entries WHERE account = ? AND height = ?", (account, issue.height))
     done = p2pledger("statement", "broker-2", *DAYS, "--directory", cluster.directory)
     assert done.code == 1
     assert "DOES NOT ADD UP: free CNY@ICBC: 0.00 and movements of" in done.talk
