@@ -158,7 +158,7 @@ def test_a_network_at_rest_does_by_itself_what_is_due(nodes: list[Process], gene
     async def place() -> tuple[int, int]:
         async with Client.connect("127.0.0.1", nodes[0].port, genesis, BANK_KEY) as client:
             await open_books(client, genesis)
-            expires_ms = time.time_ns() // 1_000_000 + 1_500
+            expires_ms = time.time_ns() // 1_000_000 + 600_000
             operations = (
                 Define(gold, int(AssetKind.MONEY), 0, BANK, "Gold"),
                 PlaceOffer(BANK, bytes(16), CASH, 70, gold, 1, 1, expires_ms, b""),
@@ -180,8 +180,11 @@ def test_a_network_at_rest_does_by_itself_what_is_due(nodes: list[Process], gene
             return status.state_height, status.state_root
 
     height, expires_ms = trio.run(place)
+    skew_ms = expires_ms - time.time_ns() // 1_000_000 - 1_500  # However long that took, 1.5 s are left.
+    for node in nodes:
+        node.order(skew_ms=skew_ms)
     found = [trio.run(wait_until_it_is_back, node.port) for node in nodes]
-    assert time.time_ns() // 1_000_000 >= expires_ms
+    assert time.time_ns() // 1_000_000 + skew_ms >= expires_ms
     assert len({root for _, root in found}) == 1
     assert all(height + 1 < at <= height + 4 for at, _ in found)
 
