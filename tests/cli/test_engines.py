@@ -61,9 +61,10 @@ def test_a_public_network_of_delegates(p2pledger: Command, tmp_path: Path) -> No
 
 
 def test_a_change_of_validators_from_its_proposal_to_the_ledger(
-    p2pledger: Command, place: tuple[str, str], tmp_path: Path
+    p2pledger: Command, young_place: tuple[str, str], tmp_path: Path
 ) -> None:
-    file = tmp_path / "change.json"
+    """Not on the shared cluster, which would make 2,000 empty blocks for the change while other tests use it."""
+    place, file = young_place, tmp_path / "change.json"
     before = p2pledger("validators", "show", "--json", *place).values
     assert (before["epoch"], [each["from_epoch"] for each in before["sets"]]) == (0, [0])
     proposed = p2pledger("validators", "propose", file, "--weight", "CCDC=3", "--json", *place)
