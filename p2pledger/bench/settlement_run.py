@@ -16,7 +16,7 @@ import time
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from itertools import islice, takewhile
 from math import ceil, floor, isfinite
 from pathlib import Path
@@ -116,10 +116,7 @@ class Plan:
             raise InvalidInput(
                 f"engine {self.engine!r} is not known", hint=suggestion(self.engine, ENGINES), code="usage"
             )
-        known = development_parameters("consortium", self.engine, self.validators).__dataclass_fields__
-        if unknown := [name for name in self.parameters if name not in known]:
-            raise InvalidInput(f"no parameter is called {unknown[0]!r}", code="usage")
-        self.cluster_parameters().check()
+        self.cluster_parameters()
         names = validator_names(self.validators)
         if self.network:
             Topology.parse(self.network).check_names(names)
@@ -132,7 +129,7 @@ class Plan:
         return list(Arrivals.parse(self.arrivals).due_s(self.seconds, self.seed)) or [0.0]
 
     def cluster_parameters(self) -> Parameters:
-        return replace(development_parameters("consortium", self.engine, self.validators), **self.parameters)
+        return development_parameters("consortium", self.engine, self.validators).overridden(self.parameters)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ has to come back once more. A light client checks its newest header from the gen
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from statistics import median
 from typing import Any, Final
@@ -31,6 +31,7 @@ from p2pledger.light.client import LightClient
 from p2pledger.load.chain import RESTING, wait_agreement
 from p2pledger.load.cluster_queries import open_world, supply_of
 from p2pledger.load.orders import OrderDesk
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.server.config import load_config, write_config
 from p2pledger.server.disk_usage import bytes_on_disk
@@ -52,12 +53,14 @@ class StoragePlan:
     validators: int = 4
     engine: str = "simplex"
     seed: int = 1
+    parameters: dict[str, int] = field(default_factory=dict, hash=False)
 
     def check(self) -> StoragePlan:
         """InvalidInput where it cannot be run."""
         if self.trades < 1 or self.validators < 1:
             raise InvalidInput("at least one trade and one validator", code="usage")
         workload(self.workload, 1, self.seed, money_register=BANK)
+        Parameters().overridden(self.parameters)
         if self.engine not in RESTING:
             raise InvalidInput(
                 f"under {self.engine} the chain grows on when nothing is left to do, so there is no size to weigh",
@@ -183,7 +186,13 @@ async def _lighter(plan: StoragePlan, stopped: Cluster, faults: list[str], progr
 
 def _cluster(plan: StoragePlan, directory: Path) -> Cluster:
     return Cluster(
-        plan.validators, seed=plan.seed, directory=directory, brokers=len(BROKERS), engine=plan.engine, opening=False
+        plan.validators,
+        seed=plan.seed,
+        directory=directory,
+        brokers=len(BROKERS),
+        engine=plan.engine,
+        opening=False,
+        overrides=plan.parameters,
     )
 
 

@@ -6,6 +6,7 @@ import codecs
 import errno
 import io
 import json
+import math
 import os
 import re
 import signal
@@ -199,6 +200,10 @@ def command(function: Callable[Parameters, Result]) -> Callable[Parameters, Resu
     @wraps(function)
     def run(*args: Parameters.args, **kwargs: Parameters.kwargs) -> Result:
         try:
+            # NaN passes every range check of the option parser.
+            for name, value in kwargs.items():
+                if isinstance(value, float) and math.isnan(value):
+                    raise InvalidInput(f"{name.replace('_', ' ')} must be a number, not nan", code="usage")
             return function(*args, **kwargs)
         except BaseException as error:
             _leave(error, as_json=bool(kwargs.get("as_json")))

@@ -97,11 +97,12 @@ class Consortium:
         engine: str = "",
         name: str = "joint bond ledger",
         rules: int = NEWEST_RULES,
+        overrides: Mapping[str, int] | None = None,
     ) -> Consortium:
         """The default consortium, with ``members`` added. A validator is a member too.
 
         Without ``profile`` a consortium, without ``engine`` the profile's own; ``parameters`` for this machine if none
-        are given. ``rules``: the rules version with which the network begins.
+        are given. ``rules``: the rules version with which the network begins. ``overrides``: single parameters.
         """
         profile, engine = chosen(profile, engine)
         names = validator_names(validators) if isinstance(validators, int) else tuple(validators)
@@ -134,7 +135,7 @@ class Consortium:
                 Register(BANK, BANK, "Cash accounts"),
                 *(Register(plan.register, plan.name, f"Register of {plan.name}") for plan in members if plan.register),
             ),
-            parameters=parameters,
+            parameters=parameters.overridden(overrides) if overrides else parameters,
             profile=profile,
             engine=engine,
             money=money_of(profile, engine, list(plans), node_keys),

@@ -77,6 +77,7 @@ class Cluster:
     second, and have the same disks, sockets and TLS; but they cannot be paused, nor killed as hard, and share one core.
     ``index``: the node beside which the past is kept by account (``Ledger.events``); True: the first one; False: none;
     None: what the directory had.
+    ``overrides``: single parameters of the genesis by name, such as ``{"block_interval_ms": 40}``.
 
     InvalidInput (``directory_in_use``) if another process has the directory; NodeFailed if fewer nodes
     than a quorum come up.
@@ -101,6 +102,7 @@ class Cluster:
         rules: int | None = None,
         processes: bool = True,
         index: bool | str | None = None,
+        overrides: Mapping[str, int] | None = None,
     ) -> None:
         self._validators = validators
         self._seed = seed
@@ -108,6 +110,7 @@ class Cluster:
         self._brokers = brokers
         self._members = tuple(members)
         self._parameters = parameters
+        self._overrides = dict(overrides or {})
         self._profile = profile
         self._engine = engine
         self._network = network
@@ -164,6 +167,7 @@ class Cluster:
                 profile=self._profile,
                 engine=self._engine,
                 rules=NEWEST_RULES if self._rules is None else self._rules,
+                overrides=self._overrides,
             )
             self._check_network(network)
             self.consortium.save(self.directory)
@@ -178,6 +182,7 @@ class Cluster:
                 engine=self._engine,
                 rules=self._rules,
                 seed=self._seed,
+                overrides=self._overrides,
             )
             self._check_network(network)
         self._nodes.gather(self.directory, self.consortium)

@@ -34,6 +34,7 @@ def refuse_conflict(
     engine: str,
     rules: int | None,
     seed: int | None,
+    overrides: Mapping[str, int],
 ) -> None:
     """What is asked for must be what is there: silently going on with something else helps nobody. BadConfiguration."""
     genesis = there.genesis
@@ -60,6 +61,11 @@ def refuse_conflict(
             raise conflict(f"the cluster has {what} {has}, not {wanted}")
     if seed is not None and seed != there.seed:
         raise conflict(f"the cluster was not made from seed {seed}")
+    genesis.parameters.overridden(overrides)
+    for name, value in overrides.items():
+        if (founded := getattr(genesis.parameters, name)) != value:
+            why = f"only a vote changes a parameter: p2pledger proposal make --set {name}={value}"
+            raise conflict(f"the cluster was founded with {name} {founded}, not {value}", why=why)
 
 
 def ledger_ahead_ms(stores: Iterable[Path]) -> int:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
 from math import ceil
@@ -34,6 +34,7 @@ from p2pledger.demo.live import NodeView, Snapshot, View
 from p2pledger.demo.notices import Notices
 from p2pledger.demo.partition import Partition, cut_and_heal
 from p2pledger.demo.report import Check, FinalityMs, NodeReport, Report
+from p2pledger.load.arrivals import require_room
 from p2pledger.load.books import Books
 from p2pledger.load.chain import UNREACHABLE, Standing, forks_of, proposers, wait_agreement
 from p2pledger.load.cluster_queries import LOOKUPS_AT_ONCE, holdings_of, look_up, open_world, supply_of
@@ -77,6 +78,7 @@ class Settings:
     profile: str = ""
     partition: bool = False
     explorer: bool = False
+    overrides: Mapping[str, int] = field(default_factory=dict, hash=False)
 
     @property
     def window_s(self) -> float:
@@ -94,6 +96,8 @@ class Settings:
         _, engine = chosen(self.profile, self.engine)
         if self.rate_per_s <= 0 or self.seconds <= 0:
             raise InvalidInput("--rate and --seconds must be positive", code="usage")
+        if self.tape is None:
+            require_room(self.rate_per_s * self.window_s)
         if self.kill and self.partition:
             raise InvalidInput("--kill and --partition exclude each other", code="usage")
         least = 2 if engine in ("pow", "pos") else 4
@@ -158,6 +162,7 @@ async def run_demo(settings: Settings, view: View) -> Report:
             engine=settings.engine,
             opening=False,
             index=settings.explorer or None,
+            overrides=settings.overrides,
         ) as cluster,
         explored(cluster, view, is_wanted=settings.explorer),
     ):
@@ -231,7 +236,8 @@ class _Run:
     @asynccontextmanager
     async def _connect(self, index: int) -> AsyncIterator[Session]:
         """A gateway's session: it speaks for a broker, at the node of this index."""
-        async with self._client(index, self.source.world.brokers[index]) as client:
+        brokers = self.source.world.brokers
+        async with self._client(index, brokers[index % len(brokers)]) as client:
             if self.engine == "simplex":  # nothing is ever told before the end
                 yield ClientSession(client, client.settlements())
             else:

@@ -13,6 +13,7 @@ moments are fixed beforehand; latency counts from them.
 
 from __future__ import annotations
 
+import os
 import random
 import re
 from collections.abc import Iterator
@@ -26,6 +27,8 @@ from p2pledger.primitives.text.typed_text import narrow
 
 __all__ = ["Arrivals"]
 
+_MIN_TRADE_BYTES = 500
+"""A lower bound of the memory that a run keeps for each trade: the signed transaction and its outcome."""
 _RATE = r"(\d+(?:\.\d+)?)"
 _FORMS = {
     "fixed": re.compile(_RATE),
@@ -70,6 +73,9 @@ class Arrivals:
 
     def due_s(self, seconds: float, seed: int) -> Iterator[float]:
         """The moments in seconds, ascending, from 0 up to and without ``seconds``."""
+        if self.kind != "trace":
+            mean_per_s = (self.first + self.second) / 2 if self.kind == "ramp" else self.first
+            require_room(max(mean_per_s * seconds, self.second if self.kind == "burst" else 0))
         for moment in self._all(seconds, random.Random(seed)):
             if moment >= seconds:
                 return
@@ -103,6 +109,20 @@ class Arrivals:
                 for _ in range(int(self.second)):
                     yield burst * self.second / self.first
                 burst += 1
+
+
+def max_trades() -> int:
+    """Return a number of trades above which a run cannot fit into this machine's memory."""
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // _MIN_TRADE_BYTES
+
+
+def require_room(trades: float) -> None:
+    """Raise InvalidInput if a run of so many trades cannot fit into memory."""
+    if trades > max_trades():
+        what = f"a run of {trades:,.0f} trades does not fit into this machine's memory"
+        raise InvalidInput(
+            what, why=f"it holds {max_trades():,} at most", hint="Lower the rate or --seconds", code="usage"
+        )
 
 
 def _moments(path: Path) -> tuple[float, ...]:

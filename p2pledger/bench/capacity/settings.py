@@ -88,6 +88,12 @@ def sized(plan: Plan, size_bytes: int, **parameters: int) -> Plan:
     return replace(plan, trace=True, parameters={**plan.parameters, **room, **parameters})
 
 
+def varied_parameters(engine: str) -> set[str]:
+    """Return the names of the parameters that the search sets for each run."""
+    plan = Plan(engine=engine)
+    return {*sized(plan, DEFAULT_SIZES[0]).parameters, *pace_parameters(plan, 1)}
+
+
 def pace_parameters(plan: Plan, interval_ms: float) -> dict[str, int]:
     """The parameters with which blocks come no sooner, and views are given the time for that; none where blocks have
     their slots."""

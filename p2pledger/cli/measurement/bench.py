@@ -18,6 +18,7 @@ from p2pledger.cli.measurement.bench_options import (
 )
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, listing, say, table
+from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
     from p2pledger.bench.coupon import Phase
@@ -248,18 +249,33 @@ def bench_finality(
     network: NetworkOption = None,
     out: OutOption = None,
     as_json: JsonOption = False,
+    set_options: SetOption = None,
 ) -> None:
     """Measure how long it takes until a trade is final, over the offered load.
 
     \b
     Examples: p2pledger bench finality --rates 500,5000 --runs 5
+              p2pledger bench finality --rates 500 --set block_interval_ms=40
               p2pledger bench finality --arrivals poisson:300 --arrivals burst:300,50 --workload hot-account --json
     """
     from p2pledger.bench.finality import Settings, measure_finality
     from p2pledger.bench.settlement_run import Plan
 
     text = "" if network is None else read_network(network)
-    plan = Plan(workload, "1", seconds, warmup, limit, validators, engine, seed, validators, text, tries_again=retries)
+    plan = Plan(
+        workload,
+        "1",
+        seconds,
+        warmup,
+        limit,
+        validators,
+        engine,
+        seed,
+        validators,
+        text,
+        parameters=read_overrides(set_options),
+        tries_again=retries,
+    )
     ways = list(arrivals or [])
     if not ways:
         ways = [f"fixed:{rate.strip()}" for rate in rates.split(",")]
@@ -321,6 +337,7 @@ def bench_capacity(
     network: NetworkOption = None,
     out: OutOption = None,
     as_json: JsonOption = False,
+    set_options: SetOption = None,
 ) -> None:
     """Measure how large a block may be, what the network then sustains, and what binds.
 
@@ -338,6 +355,7 @@ def bench_capacity(
         interval_parameters,
         measure_capacity,
     )
+    from p2pledger.bench.capacity.settings import varied_parameters
     from p2pledger.bench.settlement_run import Plan
     from p2pledger.primitives.errors import InvalidInput
 
@@ -345,6 +363,10 @@ def bench_capacity(
         raise InvalidInput("--sizes must be numbers of bytes", hint="Such as 100000,1000000", code="usage")
     numbers = tuple(int(part) for part in sizes.split(",")) if sizes else DEFAULT_SIZES
     text = read_network(network) if network is not None else FOUR_REGIONS if validators == 4 else ""
+    overrides = read_overrides(set_options)
+    paced = interval_parameters(engine, interval) if interval else {}
+    if taken := sorted(overrides.keys() & {*paced, *varied_parameters(engine)}):
+        raise InvalidInput(f"this benchmark sets {taken[0]} itself", hint="Use --sizes and --block-ms", code="usage")
     plan = Plan(
         workload,
         validators=validators,
@@ -352,7 +374,7 @@ def bench_capacity(
         seed=seed,
         gateways=validators,
         network=text,
-        parameters=interval_parameters(engine, interval) if interval else {},
+        parameters=paced | overrides,
     )
     with Watched() as watched:
         settings = Settings(numbers, objective, quick, plan)
@@ -371,6 +393,7 @@ def bench_storage(
     seed: Annotated[int, typer.Option("--seed", help="Of the trades.")] = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
+    set_options: SetOption = None,
 ) -> None:
     """Measure what a settled trade costs on disk, and how long the nodes take to come back from it.
 
@@ -380,7 +403,7 @@ def bench_storage(
     from p2pledger.bench.storage import Settings, StoragePlan, measure_storage
 
     with Watched() as watched:
-        settings = Settings(runs, StoragePlan(trades, workload, validators, engine, seed))
+        settings = Settings(runs, StoragePlan(trades, workload, validators, engine, seed, read_overrides(set_options)))
         results = measure_storage(settings, folder_of("storage", out), watched)
     show(results, as_json)
 

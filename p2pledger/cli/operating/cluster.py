@@ -10,6 +10,7 @@ import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, emit, say, table
+from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
     from p2pledger.cluster.directory import ClusterState, NodeState
@@ -72,6 +73,7 @@ def up(
     explorer_port: Annotated[
         int, typer.Option("--explorer-port", min=0, max=65_535, help="The port of the explorer; 0 takes a free one.")
     ] = 0,
+    settings: SetOption = None,
 ) -> None:
     """Start a cluster, or go on with the one in the directory. Ctrl-C ends it in good order.
 
@@ -86,6 +88,7 @@ def up(
               p2pledger cluster up --profile public
               p2pledger cluster up --network network.toml --trace
               p2pledger cluster up --validators 8 --degree 4
+              p2pledger cluster up --set block_interval_ms=40
               p2pledger cluster up --scenario joint_bond_ledger
     """
     from p2pledger.cluster.development import chosen
@@ -105,7 +108,8 @@ def up(
     if index is None and has_explorer and (is_asked_for or not is_cluster(directory)):
         index = True
     port = explorer_port if has_explorer else None
-    plan = _Plan(validators, seed, profile, engine, network, degree, trace, rules, scenario, index, port)
+    overrides = read_overrides(settings)
+    plan = _Plan(validators, seed, profile, engine, network, degree, trace, rules, scenario, index, port, overrides)
     market = plan.market  # what is wrong with it is told before anything is made
     if detach:
         _detach(directory, plan, as_json)
@@ -129,6 +133,7 @@ class _Plan:
     index: bool | None
     explorer_port: int | None
     """None: no explorer."""
+    overrides: dict[str, int]
 
     @property
     def market(self) -> dict[str, Any]:
@@ -176,6 +181,7 @@ def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: 
             trace=plan.trace,
             rules=plan.rules,
             index=plan.index,
+            overrides=plan.overrides,
             **market,
         )
         explorer = explorer_beside(directory, port=plan.explorer_port or 0, is_wanted=plan.explorer_port is not None)
@@ -233,6 +239,7 @@ def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
     }.items():
         if value not in (None, ""):
             arguments += [f"--{option}", str(value)]
+    arguments += [f"--set={name}={value}" for name, value in plan.overrides.items()]
     arguments += ["--trace"] if plan.trace else []
     arguments += [] if plan.index is None else ["--index" if plan.index else "--no-index"]
     arguments += ["--no-explorer"] if plan.explorer_port is None else ["--explorer-port", str(plan.explorer_port)]

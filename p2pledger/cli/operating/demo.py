@@ -10,6 +10,7 @@ import typer
 
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, say
+from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 __all__ = ["demo"]
 
@@ -56,6 +57,7 @@ def demo(
     stay: Annotated[
         bool, typer.Option("--stay", help="After multi_venue_equity, keep its cluster and explorer until Ctrl-C.")
     ] = False,
+    set_options: SetOption = None,
 ) -> None:
     """Run the joint bond ledger: trades settle by delivery versus payment, and all books are compared at the end.
 
@@ -67,6 +69,7 @@ def demo(
               p2pledger demo --scenario joint_bond_ledger
               p2pledger demo --scenario multi_venue_equity --stay
               p2pledger demo --seconds 20 --rate 500 --json
+              p2pledger demo --rate 1000 --set block_interval_ms=40
               p2pledger demo --engine pow --partition
               p2pledger demo --engine dpos --kill
     """
@@ -81,7 +84,7 @@ def demo(
     if stay and scenario != venues.NAME:
         raise InvalidInput(f"--stay goes only with --scenario {venues.NAME}", code="usage")
     if scenario:
-        if kill or partition or trades or limit or engine or profile:
+        if kill or partition or trades or limit or engine or profile or set_options:
             raise InvalidInput("a scenario says itself what runs: only --directory and --json go with it", code="usage")
         if scenario == venues.NAME:
             _play_venues(validators, seed, directory, as_json=as_json, explorer=explorer, stay=stay)
@@ -98,8 +101,9 @@ def demo(
 
     rate_per_s = rate or (200.0 if trades is None else 500.0)
     settings = Settings(
-        validators, seconds, rate_per_s, trades, limit, seed, kill, directory, engine, profile, partition, explorer
-    )
+        validators, seconds, rate_per_s, trades, limit, seed, kill, directory, engine, profile, partition, explorer,
+        read_overrides(set_options),
+    )  # fmt: skip
     view = view_for()
 
     try:

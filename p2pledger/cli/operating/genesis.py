@@ -9,6 +9,7 @@ import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, listing, say
+from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
     from p2pledger.cluster.founding import Founding
@@ -26,9 +27,7 @@ def draft(
     file: Annotated[Path, typer.Argument(help="The founding file to write; it must not exist.")],
     cards: Annotated[list[Path], typer.Argument(help="The founders' cards. A file may hold many.")],
     name: Annotated[str, typer.Option("--name", help="What the network is called.")],
-    settings: Annotated[
-        list[str] | None, typer.Option("--set", metavar="NAME=NUMBER", help="A parameter; may be repeated.")
-    ] = None,
+    settings: SetOption = None,
     profile: Annotated[str, typer.Option("--profile", help="consortium, private or public.")] = "consortium",
     engine: Annotated[str, typer.Option("--engine", help="The profile's own if not given.")] = "",
     as_json: JsonOption = False,
@@ -38,19 +37,12 @@ def draft(
     \b
     Example: p2pledger genesis draft founding.toml cards/*.toml --name bonds --set epoch_blocks=100
     """
-    import re
     import time
 
     from p2pledger.cluster.cards import cards_in, read_toml
     from p2pledger.cluster.founding import Founding
-    from p2pledger.primitives.errors import InvalidInput
 
-    parameters = {}
-    for text in settings or ():
-        found = re.fullmatch(r"(\w+) *= *([0-9]{1,19})", text.strip())
-        if found is None:
-            raise InvalidInput(f"{text!r} is not NAME=NUMBER", hint="For example epoch_blocks=100", code="usage")
-        parameters[found[1]] = int(found[2])
+    parameters = read_overrides(settings)
     members = [card for path in cards for card in cards_in(read_toml(path, "card"), str(path))]
     head = {"name": name, "time_ms": time.time_ns() // 1_000_000, "profile": profile, "engine": engine}
     founding = Founding.make(head, parameters, members)

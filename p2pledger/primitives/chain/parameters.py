@@ -5,12 +5,14 @@ Each has an identifier in table PARAMETERS. The limits nest: a transaction fits 
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields
+from collections.abc import Mapping
+from dataclasses import dataclass, fields, replace
 from functools import lru_cache
 from typing import Final
 
 from p2pledger import core
-from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.names import suggestion
 
 __all__ = ["BATCH_OVERHEAD_BYTES", "MAY_BE_ZERO", "MOST_BLOCK_BATCHES", "Parameters", "limits_of"]
 
@@ -120,6 +122,16 @@ class Parameters:
         for name, most, why in _BOUNDS:
             if getattr(self, name) > most:
                 raise BadConfiguration(f"{name} exceeds {most:,}", why=why)
+
+    def overridden(self, overrides: Mapping[str, int]) -> Parameters:
+        """Return a copy with other values. Raise InvalidInput for an unknown name, BadConfiguration as ``check``."""
+        known = [item.name for item in fields(self)]
+        for name in overrides:
+            if name not in known:
+                raise InvalidInput(f"no parameter is called {name!r}", hint=suggestion(name, known), code="usage")
+        changed = replace(self, **overrides)
+        changed.check()
+        return changed
 
     def values(self) -> tuple[int, ...]:
         return tuple(getattr(self, item.name) for item in fields(self))

@@ -1,0 +1,93 @@
+"""``--set NAME=VALUE`` and numeric options at the ends of their ranges."""
+
+from pathlib import Path
+
+import pytest
+
+from p2pledger.bench.results import Results
+from p2pledger.cluster.consortium import load_genesis
+from tests.cli.commands import Command
+
+
+@pytest.mark.parametrize(
+    "command", ["demo", "cluster up --no-explorer", "bench finality", "bench capacity", "bench storage"]
+)
+@pytest.mark.parametrize(
+    ("setting", "code", "message"),
+    [
+        ("batch_delay=5", 2, "Did you mean batch_delay_ms?"),
+        ("batch_delay_ms", 2, "is not NAME=NUMBER"),
+        ("batch_delay_ms=0", 3, "batch_delay_ms must be a positive integer"),
+    ],
+)
+def test_a_bad_setting_is_refused_by_name(
+    p2pledger: Command, tmp_path: Path, monkeypatch, command, setting, code, message
+):
+    monkeypatch.chdir(tmp_path)
+    done = p2pledger(*command.split(), "--set", setting)
+    assert done.code == code
+    assert message in done.talk
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("bench capacity --set block_bytes=1000000", "sets block_bytes itself"),
+        ("demo --scenario joint_bond_ledger --set batch_delay_ms=5", "a scenario says itself what runs"),
+        ("demo --rate 1e6 --seconds 1e6", "does not fit into this machine's memory"),
+        ("bench finality --rates 1000000000000", "does not fit into this machine's memory"),
+        ("bench finality --arrivals burst:1,1000000000000", "does not fit into this machine's memory"),
+        ("bench surge --seconds nan", "seconds must be a number"),
+    ],
+)
+def test_what_cannot_run_is_refused_before_it_starts(p2pledger: Command, tmp_path: Path, monkeypatch, line, message):
+    monkeypatch.chdir(tmp_path)
+    done = p2pledger(*line.split())
+    assert done.code == 2
+    assert message in done.talk
+
+
+@pytest.mark.slow
+def test_a_cluster_is_founded_with_its_settings_and_keeps_them(p2pledger_process: Command, tmp_path: Path):
+    up = ("cluster", "up", "-n", 1, "--no-explorer", "-d", tmp_path / "cluster", "--detach", "--set")
+    try:
+        assert p2pledger_process(*up, "block_interval_ms=40").code == 0
+    finally:
+        p2pledger_process("cluster", "down", "-d", tmp_path / "cluster")
+    assert load_genesis(tmp_path / "cluster").parameters.block_interval_ms == 40
+    again = p2pledger_process(*up, "block_interval_ms=50")
+    assert again.code == 3
+    assert "founded with block_interval_ms 40, not 50" in again.talk
+
+
+@pytest.mark.slow
+def test_the_demonstration_runs_with_its_settings(p2pledger: Command, tmp_path: Path):
+    options = "-n", 1, "--seconds", 0.1, "--rate", 50, "--set", "block_interval_ms=40", "--json"
+    assert p2pledger("demo", *options, "-d", tmp_path / "cluster").values["committed"] == 5
+    assert load_genesis(tmp_path / "cluster").parameters.block_interval_ms == 40
+
+
+@pytest.mark.slow
+def test_a_benchmark_records_its_settings(p2pledger: Command, tmp_path: Path):
+    options = [
+        "-n",
+        "1",
+        "--rates",
+        "20",
+        "--seconds",
+        "1",
+        "--warmup",
+        "0",
+        "--runs",
+        "1",
+        "--set",
+        "batch_delay_ms=7",
+    ]
+    assert p2pledger("bench", "finality", *options, "--out", tmp_path).code == 0
+    assert Results.open(tmp_path).arguments["plan"]["parameters"] == {"batch_delay_ms": 7}
+
+
+@pytest.mark.slow
+def test_the_demonstration_runs_with_more_validators_than_brokers(p2pledger: Command, monkeypatch):
+    monkeypatch.setattr("p2pledger.demo.run._BROKERS", 2)
+    assert p2pledger("demo", "-n", 3, "--seconds", 0.2, "--rate", 50, "--json").values["committed"] == 10
