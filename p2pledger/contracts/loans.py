@@ -450,7 +450,7 @@ def _ann(contract: Contract) -> Iterator[Planned]:
     yield from _nam(contract)
     yield Planned(amount_fixing, _resets(contract))
     if contract.terms.nextPrincipalRedemptionPayment is None and not _is_fixed_at_exchange(contract):
-        yield Planned(amount_fixing, [_first_redemption(contract) - DAY], is_moved=False)
+        yield Planned(amount_fixing, [_first_redemption(contract) - DAY], is_moved=contract.keeps_order)
 
 
 def _first_redemption(contract: Contract) -> int:

@@ -17,8 +17,8 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, fields, replace
-from itertools import islice
-from operator import itemgetter
+from itertools import groupby, islice
+from operator import attrgetter, itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from p2pledger.contracts.day_counts import BY_ACCRUAL_DATES, clock_by_dates, clock_of
@@ -262,6 +262,11 @@ class Contract:
         """Return whether the rules version of this contract has a difference."""
         return gate.applies(self.rules_version)
 
+    @property
+    def keeps_order(self) -> bool:
+        """Whether events that a holiday moves keep their agreed order. On the ledger older contracts do too."""
+        return self.is_resumed or self.has(Gate.EVENTS_HAPPEN_ONCE)
+
     def _accrual_dates(self) -> list[int]:
         """Return the moments at which interest periods begin, those before the status date included."""
         terms = self.terms
@@ -297,9 +302,8 @@ class Contract:
         named = {terms.maturityDate, terms.initialExchangeDate, terms.purchaseDate, terms.terminationDate}
         named |= {terms.capitalizationEndDate, terms.exerciseDate, *looked.moments}
         convention = terms.businessDayConvention
-        happens_once = self.is_resumed or self.has(Gate.EVENTS_HAPPEN_ONCE)
-        # An instalment that a holiday moved before the loan begins, or after it ends, would repay nothing.
-        is_bounded = happens_once and terms.contractType in ("LAM", "NAM", "ANN", "LAX")
+        # An instalment or a reset that a holiday moved before the loan begins, or after it ends, would do nothing.
+        is_bounded = self.keeps_order and terms.contractType in ("PAM", "LAM", "NAM", "ANN", "LAX", "SWPPV")
         first = terms.initialExchangeDate or 0
         agenda: list[Due] = []
         tick = self.tick
@@ -326,7 +330,7 @@ class Contract:
                     time, reckoned = opened(later(each, after), convention, is_open), each
                 else:  # dates that stand in the terms one by one are meant as they stand; interest is not
                     moved = opened(each, convention, is_open)
-                    if is_bounded and first <= each <= (terms.maturityDate or each):
+                    if is_bounded and first < each < (terms.maturityDate or each + 1):
                         moved = max(first, min(moved, terms.maturityDate or moved))
                     time, reckoned = each if each in named else moved, moved if convention[0] == "S" else each
                 if time > status:
@@ -335,7 +339,7 @@ class Contract:
             what = f"{len(agenda):,} events are more than {_MOST_EVENTS:,}"
             hint = "Agree on longer cycles or an earlier end, or look less far"
             raise InvalidInput(what, where=terms.contractID, hint=hint, code="bad_terms")
-        if convention != "NOS" and happens_once:
+        if convention != "NOS" and self.keeps_order:
             # A holiday cannot move a payment before the exercise that fixes its amount.
             fixed = {due.agreed for due in agenda if due.type == "XD"}
             agenda = [due._replace(time=due.agreed) if due.time < due.agreed in fixed else due for due in agenda]
@@ -346,7 +350,7 @@ class Contract:
                 found = (last[0], last[1] + 1)
                 agenda[place] = agenda[place]._replace(rank=found[1])
             last = found
-        return agenda
+        return _in_agreed_order(agenda) if convention != "NOS" and self.keeps_order and not self.parts else agenda
 
     def beginning(self) -> State:
         """The state on the status date."""
@@ -416,6 +420,21 @@ class Contract:
                 Event,
                 (time, type_, payoff, currency, notional, state.rate, accrued, state.exercised, state.exercise_amount),
             )
+
+
+def _in_agreed_order(agenda: list[Due]) -> list[Due]:
+    """Return a sorted agenda with the events of each time in the order of their agreed moments, and only then by type.
+
+    No event passes a purchase or a termination: the payments of that day belong to the seller.
+    """
+    ordered: list[Due] = []
+    for _, group in groupby(agenda, lambda due: (due.time, due.type in ("PRD", "TD"))):
+        dues = list(group)
+        if len(dues) > 1:
+            pairs = zip(dues, sorted(dues, key=attrgetter("agreed")), strict=True)
+            dues = [due._replace(rank=place.rank) for place, due in pairs]
+        ordered += dues
+    return ordered
 
 
 _PLACE: Final = itemgetter(0, 1)

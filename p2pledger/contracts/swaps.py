@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import pairwise
 from operator import attrgetter
 from typing import Final
 
@@ -181,6 +182,10 @@ def _swaps(contract: Contract) -> Iterator[Planned | Due]:
     # The calendar decides which events coincide, so a resumed swap keeps them apart. The ledger nets their payments.
     is_netted = contract.terms.deliverySettlement == "S" and not contract.is_resumed
     netted = others.keys() & map(_paid, first) if is_netted else set()
+    if contract.keeps_order:  # Netting would reorder a leg that has several agreed moments at one time.
+        pairs = (pair for leg in (first, second) for pair in pairwise(leg))
+        shared = {one.time for one, two in pairs if one.time == two.time and one.agreed != two.agreed}
+        netted = {each for each in netted if each[0] not in shared}
     for due in first:
         if _paid(due) in netted:
             yield _inside(due, both_legs, (due, others[_paid(due)]))

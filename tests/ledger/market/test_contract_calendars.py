@@ -135,3 +135,62 @@ def test_a_weekend_moves_no_instalment_out_of_the_life_of_its_loan(convention, f
     }  # fmt: skip
     events = contract_of(Terms.read(terms), rules_version=rules_version).project()
     assert [event.payoff // ONE for event in events if event.type == "PR" and event.payoff] == repaid
+
+
+WEEK = {
+    "contractType": "LAM", "contractRole": "RPA", "statusDate": "2026-04-15", "currency": "CNY", "calendar": "MF",
+    "initialExchangeDate": "2026-04-16", "maturityDate": "2026-04-22", "notionalPrincipal": "900",
+    "nominalInterestRate": "0.365", "dayCountConvention": "A365", "cycleOfInterestPayment": "P2D",
+}  # fmt: skip
+DAILY = {"cycleOfPrincipalRedemption": "P1D", "nextPrincipalRedemptionPayment": "17"}
+RESET = {"cycleAnchorDateOfRateReset": "2026-04-18", "nextResetRate": "0.73", "marketObjectCodeOfRateReset": "R"}
+LOANS = {
+    "instalments": WEEK | DAILY,
+    "annuity": WEEK | DAILY | {"contractType": "NAM"},
+    "annuity from a Sunday": WEEK
+    | {
+        "contractType": "ANN",
+        "cycleOfPrincipalRedemption": "P1D",
+        "cycleAnchorDateOfPrincipalRedemption": "2026-04-19",
+    },
+    "reset": WEEK | RESET | {"contractType": "PAM", "cycleOfInterestPayment": "P1D"},
+    "reset before a Sunday's maturity": WEEK | RESET | {"contractType": "PAM", "maturityDate": "2026-04-19"},
+}
+
+
+@pytest.mark.parametrize("convention", ["CSP", "CSF"])
+@pytest.mark.parametrize("name", LOANS)
+def test_a_shift_after_the_calculation_changes_no_amount_and_no_order(name, convention):
+    loans = (Terms.read(LOANS[name] | {"businessDayConvention": each}) for each in (convention, "NOS"))
+    shifted, unshifted = ([(each.type, each.payoff) for each in contract_of(terms).project()] for terms in loans)
+    assert shifted == unshifted
+
+
+def test_a_swap_keeps_the_order_of_legs_whose_events_share_a_day():
+    structure = [
+        {
+            "object": LOANS["annuity"] | {"notionalPrincipal": amount, "businessDayConvention": "CSP"},
+            "referenceRole": role,
+        }
+        for amount, role in (("900", "FIL"), ("500", "SEL"))
+    ]
+    terms = {"contractType": "SWAPS", "contractRole": "RFL", "statusDate": "2026-04-15", "currency": "CNY"}
+    swap, paid = contract_of(Terms.read(terms | {"deliverySettlement": "S", "contractStructure": structure})), Counter()
+    for sign, each in zip((-1, 1, -1), (swap, *swap.parts), strict=True):
+        for event in each.project():
+            paid[event.time, event.type] += sign * event.payoff
+    assert not any(paid.values())
+
+
+def test_an_instalment_moved_to_the_day_of_a_sale_goes_to_the_seller():
+    sale = {"businessDayConvention": "SCP", "terminationDate": "2026-04-17", "priceAtTerminationDate": "849"}
+    events = contract_of(Terms.read(LOANS["instalments"] | sale)).project()
+    assert [event.type for event in events] == ["IED", "PR", "PR", "IP", "PR", "TD"]
+
+
+@pytest.mark.parametrize(("rules_version", "coupon"), [(4, 1_800), (5, 1_783)])
+def test_a_shift_leaves_a_calculated_coupon_as_it_is(rules_version, coupon):
+    """Under version 4, Sunday's instalment precedes Saturday's coupon."""
+    terms = Terms.read(LOANS["instalments"] | {"businessDayConvention": "CSP"})
+    events = contract_of(terms, rules_version=rules_version).project()
+    assert next(event.payoff for event in events if event.type == "IP") == coupon * ONE // 1_000

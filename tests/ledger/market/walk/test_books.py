@@ -2,8 +2,6 @@
 
 import pytest
 
-from p2pledger.contracts.terms import Terms
-from p2pledger.contracts.types import contract_of
 from p2pledger.ledger.market.features.obligations import collection
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
@@ -63,21 +61,3 @@ def test_a_debt_that_falls_without_a_payment_is_found(monkeypatch):
     monkeypatch.setattr(collection, "move", lambda *_: None)
     with pytest.raises(AssertionError, match="the debts of alice to bob fell by 50, and 0 was paid"):
         walker.send([], walker.room.now_ms + DAY_MS)
-
-
-@pytest.mark.xfail(
-    raises=AssertionError,
-    strict=True,
-    reason="events that are moved to one day are ordered by type, not by agreed date",
-)
-def test_a_shift_leaves_a_calculated_coupon_as_it_is():
-    """Found by the walk: Sunday's instalment precedes Saturday's coupon, which is 1.80 instead of 1.783."""
-    terms = {
-        "contractType": "LAM", "contractRole": "RPA", "statusDate": "2026-04-15", "currency": "CNY", "calendar": "MF",
-        "initialExchangeDate": "2026-04-16", "maturityDate": "2026-04-20", "notionalPrincipal": "900",
-        "nominalInterestRate": "0.365", "dayCountConvention": "A365", "cycleOfInterestPayment": "P2D",
-        "cycleOfPrincipalRedemption": "P1D", "nextPrincipalRedemptionPayment": "17",
-    }  # fmt: skip
-    shifted, unshifted = (contract_of(Terms.read(terms | {"businessDayConvention": each})) for each in ("CSP", "NOS"))
-    coupons = [[event.payoff for event in each.project() if event.type == "IP"] for each in (shifted, unshifted)]
-    assert coupons[0] == coupons[1]

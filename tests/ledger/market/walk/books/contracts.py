@@ -42,8 +42,6 @@ class Deal:
     late: set[bytes] = field(default_factory=set)
     assigned: Counter[bytes] = field(default_factory=Counter)
     """Claims on the issuer of a redeemed bond that passed to the other side, as part of the open payment."""
-    slack: Fraction = Fraction(0)
-    """The interest that may have moved to another coupon (``_moved_interest``)."""
 
     def payer_of(self, amount: Fraction) -> bytes:
         return self.agreed.other if amount > 0 else self.agreed.by
@@ -148,19 +146,14 @@ def _repayment(task: Task, deal: Deal, paid: Mapping[bytes, int]) -> Iterator[st
 
 def _payment(task: Task, deal: Deal, paid: Mapping[bytes, int], *, is_last: bool) -> Iterator[str]:
     today, schedule = task.time_ms // DAY_MS, deal.schedule
-    reached, fined, merged = set(), set(), {}
+    reached, fined = set(), set()
     for start in deal.positions:
         for end in [len(schedule)] if is_last else range(start + 1, len(schedule) + 1):
-            payers = _fined(task.before, deal, schedule[start:end], paid, today, deal.slack)
-            if slack := _moved_interest(deal, start, end):
-                others = _fined(task.before, deal, schedule[start:end], paid, today, deal.slack + slack)
-                merged |= {end: slack} if others is not None and others <= deal.late else {}
+            payers = _fined(task.before, deal, schedule[start:end], paid, today)
             if payers is not None and payers <= deal.late:
                 reached.add(end)
             elif payers is not None:
                 fined |= payers - deal.late
-    if not reached and merged:
-        reached, deal.slack = set(merged), deal.slack + max(merged.values())
     if not reached and fined:
         yield f"{name(min(fined))} was fined although it was never late"
     elif not reached:
@@ -169,21 +162,7 @@ def _payment(task: Task, deal: Deal, paid: Mapping[bytes, int], *, is_last: bool
     deal.positions = reached
 
 
-def _moved_interest(deal: Deal, start: int, end: int) -> Fraction:
-    """Return how much interest can move between coupons when a calendar puts these events on one day.
-
-    The engine then orders them by type, so a later instalment precedes an earlier coupon. See ``test_books.py``.
-    """
-    events, rate = deal.schedule[start:end], Fraction(deal.terms.nominalInterestRate or 0, ONE)
-    if not events or deal.terms.businessDayConvention == "NOS":
-        return Fraction(0)
-    repaid = sum(abs(a.principal - b.principal) * (b.day - events[0].day) for a, b in pairwise(events) if b.principal)
-    return repaid * rate / 360
-
-
-def _fined(
-    books: Books, deal: Deal, events: Sequence[Payment], paid: Mapping[bytes, int], today: int, slack: Fraction
-) -> set | None:
+def _fined(books: Books, deal: Deal, events: Sequence[Payment], paid: Mapping[bytes, int], today: int) -> set | None:
     """Return the sides that paid a fine, if the payment is for these events; else None."""
     may_precede = deal.terms.businessDayConvention.endswith(("P", "MF"))
     if any(each.day > today + _MAX_SHIFT_DAYS * may_precede for each in events if any(each.amounts.values())):
@@ -199,9 +178,9 @@ def _fined(
                 due[asset] = paid[asset]
     for asset in {*due, *paid}:
         excess = (paid[asset] - due[asset]) * (1 if due[asset] > 0 else -1)
-        if abs(excess) <= 1 + slack:
+        if abs(excess) <= 1:
             continue
-        if not events or not 0 < excess <= deal.max_fine(due[asset], events[0].day, today) + 1 + slack:
+        if not events or not 0 < excess <= deal.max_fine(due[asset], events[0].day, today) + 1:
             return None
         payers.add(deal.payer_of(due[asset]))
     return payers
