@@ -85,6 +85,10 @@ def listed_redemption(contract: Contract, state: State, due: Due) -> int:
 
 def redeem(state: State, amount: int) -> int:
     """Takes off what was paid back, which is never more than there is."""
+    if state.accrued2 and amount > 0:
+        undrawn = min(state.accrued2, amount)
+        state.accrued2 -= undrawn
+        amount -= undrawn
     if amount > state.notional:
         amount = state.notional
     state.notional -= amount
@@ -164,7 +168,7 @@ def termination(contract: Contract, state: State, due: Due) -> int:
     """TD: the position is sold, likewise."""
     price = contract.terms.priceAtTerminationDate + contract.sign * state.accrued
     state.notional = state.base = state.accrued = state.fees = 0
-    return price
+    return price - times(state.accrued2, state.notional_factor)
 
 
 def scaling(contract: Contract, state: State, due: Due) -> int:

@@ -59,7 +59,7 @@ class State:
     rest: int = 0
     """What is left of it below the last digit, times ``Contract.per_year``."""
     accrued2: int = 0
-    """Interest of a second leg."""
+    """Interest of a second leg. In a loan: principal that the lender failed to pay out, and is not paid back."""
     fees: int = 0
     """Fees that are not paid yet."""
     redemption: int = 0

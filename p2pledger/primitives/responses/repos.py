@@ -1,4 +1,7 @@
-"""Responses of the views ``repos`` and ``repo``. Amounts are in smallest units."""
+"""Responses of the views ``repos`` and ``repo``. Amounts are in smallest units.
+
+An amount of 2^64 - 1 means at least so much, and the line's ``next`` states the exact amount.
+"""
 
 from __future__ import annotations
 

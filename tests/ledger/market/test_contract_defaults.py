@@ -9,12 +9,17 @@ import pytest
 
 from p2pledger.ledger.market.features.contracts.rows import ContractStatus
 from p2pledger.ledger.market.features.obligations.rows import Obligation
+from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
-from p2pledger.primitives.market.contracts import ReleaseCollateral
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.contracts import Eligible, ReleaseCollateral
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
+from p2pledger.primitives.market.repos import ChangeRepoRate
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.rates import NO_RATE
 from tests.ledger.market import test_margin as margin
 from tests.ledger.market import test_repos as repos
 from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, SHARE, World, account, founded, with_money
@@ -34,8 +39,9 @@ from tests.ledger.market.test_contracts import (
     row_of,
 )
 from tests.ledger.market.test_redemption import called
-from tests.ledger.market.test_servicing import market
-from tests.ledger.market.trading import TODAY, at, calendar
+from tests.ledger.market.test_repo_cases import line
+from tests.ledger.market.test_servicing import announced, market
+from tests.ledger.market.trading import TODAY, at, calendar, offer
 
 COSTLY = {"gracePeriod": "P0D", "delinquencyPeriod": "P3D", "delinquencyRate": "3.65"}
 """1 % a day, for three days."""
@@ -128,6 +134,27 @@ def test_a_lender_cannot_call_a_five_year_loan_by_missing_a_tranche_of_one_cent(
     assert world.free("bob", CASH) == 10_000
     live(world)
     assert (world.free("bob", CASH), world.free("alice", CASH), debts(world)) == (0, 10_000, {})
+
+
+@pytest.mark.parametrize(
+    ("terms", "repaid"),
+    [({}, 1_000), ({"terminationDate": day_text(TODAY + 8), "priceAtTerminationDate": "170"}, 10_000)],
+    ids=["instalment", "termination"],
+)
+def test_a_borrower_does_not_repay_a_tranche_that_it_never_got(terms: dict[str, str], repaid: int) -> None:
+    world = founded()
+    tranche = {
+        "arrayCycleAnchorDateOfPrincipalRedemption": [day_text(TODAY + 4), day_text(TODAY + 10)],
+        "arrayNextPrincipalRedemptionPayment": ["70", "80"],
+        "arrayIncreaseDecrease": ["INC", "DEC"],
+    }
+    short_loan(world, contractType="LAX", maturityDate="2031-03-03", **tranche, **terms)
+    world.do(Transfer(account("dave"), account("bob"), CASH, 20_000), "dave")
+    emptied(world, "alice")
+    live(world, TODAY + 20)
+    assert world.free("alice", CASH) == repaid
+    live(world)
+    assert (world.free("alice", CASH), debts(world)) == (10_000, {})
 
 
 def test_a_loan_that_was_never_paid_out_leaves_no_debt() -> None:
@@ -228,6 +255,23 @@ def test_a_late_buyer_alone_pays_the_penalty(first: int, then: int, delivered: i
     assert (world.free("bob", BOND), world.free("bob", CASH)) == (1_000 + delivered, 20_000 - 10_200)
 
 
+@pytest.mark.parametrize(("rules_version", "delivered", "paid"), [(5, 500, 9_800), (4, 510, 10_200)])
+@pytest.mark.parametrize("is_price_first", [False, True])
+def test_a_late_seller_pays_its_penalty_in_money(
+    rules_version: int, delivered: int, paid: int, is_price_first: bool
+) -> None:
+    world, terms = founded(rules_version=rules_version), forward(notionalPrincipal="500", notionalPrincipal2="100")
+    if is_price_first:
+        terms |= {"contractRole": "RPL", "currency": terms["currency2"], "currency2": terms["currency"]}
+        terms |= {"notionalPrincipal": "100", "notionalPrincipal2": "500"}
+    begun(world, agreed("bob", "alice", **terms | COSTLY))
+    world.do(Transfer(account("alice"), account("carol"), BOND, 1_000), "alice")
+    live(world, TODAY + 9)
+    world.do(Transfer(account("carol"), account("alice"), BOND, delivered), "carol")
+    live(world)
+    assert (world.free("bob", BOND), world.free("bob", CASH)) == (1_000 + delivered, 50_000 - paid)
+
+
 @pytest.mark.parametrize("obstacle", ["quarantine", "outage"])
 def test_a_debtors_clock_stops_while_it_cannot_act(obstacle: str) -> None:
     world = with_money(founded())
@@ -281,9 +325,17 @@ def test_the_seller_of_a_called_bond_delivers_its_proceeds(pledged: int) -> None
 # Repos
 
 
-def late_seller() -> World:
+def repo_market(**parameters: int) -> World:
+    """A bond is worth 0.01, and has no haircut."""
+    world = market(**parameters)
+    world.do([calendar(), replace(repos.TERMS, eligible=(Eligible(BOND, NO_RATE),))], "operator", *repos.BOTH)
+    repos.publish(world, 0, "0.01")
+    return world
+
+
+def late_seller(**parameters: int) -> World:
     """Alice has failed to repurchase today, a Thursday, and has until tomorrow's cut-off."""
-    world = with_money(market())
+    world = with_money(market(**parameters))
     world.do([calendar(), replace(repos.TERMS, threshold=5_000)], "operator", *repos.BOTH)
     repos.publish(world, 0, "1")
     repos.started(world, repos.PLEDGED_REPO, rate=repos.DAILY)
@@ -315,3 +367,48 @@ def test_the_remainder_of_a_repo_close_out_is_an_obligation() -> None:
     world.do(repos.CLOSE_OUT, "bob")
     assert debts(world) == {("alice", CASH): 9_036 - 6_000}
     assert [each.amount for each in repos.agreement(world).debts] == [3_036]
+
+
+@pytest.mark.parametrize(("day", "is_funded", "days"), [(3, True, 3), (3, False, 4), (4, True, 4), (4, False, 7)])
+def test_a_backlog_over_midnight_bears_interest_only_for_a_seller_that_is_still_short(
+    day: int, is_funded: bool, days: int
+) -> None:
+    """The backlog begins on Thursday or on Friday, and ends after midnight."""
+    world = late_seller(due_per_block=1)
+    repos.until(world, day)
+    world.do([offer("bob", expires_ms=world.now_ms + 60_000) for _ in range(16)], "bob")
+    funding = Transfer(repos.DAVE, repos.ALICE, CASH, 10_000)
+    if is_funded:
+        world.do(funding, "dave")
+    while (due_ms := next_due_ms(world.version)) is not None and due_ms < at(TODAY + day + 1, 6):
+        world.wait_until(due_ms if due_ms > world.now_ms else world.now_ms + 50 * 60_000)
+    if not is_funded:
+        world.do(funding, "dave")
+    repos.until(world, 9)
+    assert (world.free("alice", BOND), world.free("alice", CASH)) == (1_000, 1_000 - 9 * days)
+
+
+def test_income_beyond_64_bits_is_owed_in_full() -> None:
+    """Bob hands the same bonds back after each purchase, so he owes their income three times."""
+    world, units = repo_market(), 2**63
+    world.do(Issue(BOND, repos.ALICE, units), "issuer")
+    for _ in range(3):
+        repos.started(world, units=units, cash=1)
+        world.do(Transfer(repos.BOB, repos.ALICE, BOND, units), "bob")
+        world.wait_until(world.now_ms + 1)
+    announced(world, calendar="TARGET", per=1, amount=1, payment_day=TODAY + 2)
+    repos.until(world, 1)
+    [debt] = repos.agreement(world).debts
+    assert f"owes alice {amount_text(3 * units, 2)} CNY@ICBC as income of {amount_text(3 * units, 0)} " in debt.next
+    assert f"margin call of {amount_text(6 * units - 3, 2)} " in repos.agreement(world).next
+
+
+def test_a_rate_change_agreed_under_version_4_keeps_interest_beyond_64_bits() -> None:
+    world, cash = repo_market(rules_version=4), U64_MAX - 10**9
+    world.do([Issue(BOND, repos.ALICE, cash), Issue(CASH, repos.BOB, cash)], "issuer", "icbc")
+    repo = repos.started(world, units=cash, cash=cash, rate=repos.DAILY)
+    world.do(ChangeRepoRate(repo, NO_RATE, TODAY + 2), *repos.BOTH)
+    world.rules_version, price = 5, amount_text(cash + (2 * cash + 500) // 1_000, 2)
+    assert f"the repurchase price is {price} CNY@ICBC" in line(world, repo).next
+    repos.until(world, 2)
+    assert f"the repurchase price is {price} CNY@ICBC" in line(world, *line(world, repo).successors).next

@@ -109,7 +109,7 @@ def add_ways(ways: Ways, before: Books, after: Books, acts: Sequence[Operation],
         if item.kind is DueKind.REPO_MARGIN:
             agreements.add(item.reference)
         elif item.kind is DueKind.REPO_DEBT and (debt := before.row(DebtRow, DebtRow.key(item.reference))):
-            ways.leave(debt.money, debt.payer, Bucket.FREE, debt.amount)
+            ways.leave(debt.money, debt.payer, Bucket.FREE, debt.total)
             ways.gains.add((debt.money, debt.payee))
     if not agreements and not named:
         return

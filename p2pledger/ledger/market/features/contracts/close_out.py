@@ -88,7 +88,7 @@ def _outstanding(books: Books, row: ContractRow, contract: Contract, today: int,
 
 
 def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
-    """Return the state of a loan with the lender's overdue payment taken off the principal.
+    """Return the state of a loan with the lender's overdue payment taken off the principal and the next instalments.
 
     A close-out would let the lender call the loan by missing a tranche. Return None if the late side is no lender, or
     no principal would remain.
@@ -107,6 +107,7 @@ def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
         return None
     if state.base == state.notional:
         state.base = principal
+    state.accrued2 += state.notional - principal
     state.notional = principal
     return state
 

@@ -36,6 +36,7 @@ from p2pledger.ledger.market.features.contracts.lateness import (
     outage_ms,
     patience_of,
     start_clocks,
+    with_penalties,
 )
 from p2pledger.ledger.market.features.contracts.proceeds import has_matured, with_proceeds
 from p2pledger.ledger.market.features.contracts.rows import (
@@ -217,10 +218,12 @@ def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     patience = {
         each.account: patience_of(contract.terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks
     }
-    owed = [Owed.of(place, each.asset, each.payer, patience[each.payer].with_penalty(each.total)) for each in row.owed]
-    is_prepaid, charged = _is_prepaid(books, row, contract), replace(row, owed=tuple(owed))
+    is_prepaid = _is_prepaid(books, row, contract)
+    charged = row.owing(place, with_penalties(books, row, contract.terms, patience))
     secured = [
-        each for each in owed if is_prepaid or patience[each.payer].is_grace_over or has_matured(books, each.asset)
+        each
+        for each in charged.owed
+        if is_prepaid or patience[each.payer].is_grace_over or has_matured(books, each.asset)
     ]
     short, is_forbidden = _pay(books, place, charged, secured)
     if not short and not is_forbidden:

@@ -7,6 +7,8 @@ outage. An idle network makes no blocks either, so an outage is a pause between 
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Mapping
 from typing import Final
 
 from p2pledger.contracts.decimals import ONE
@@ -22,6 +24,7 @@ from p2pledger.ledger.market.features.contracts.rows import (
 from p2pledger.ledger.market.features.contracts.terms import (
     RETRY_MS,
     end_of,
+    unit_of,
 )
 from p2pledger.ledger.market.holdings.backlog import pauses_since
 from p2pledger.ledger.market.holdings.movement import Movement
@@ -30,6 +33,7 @@ from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
 
 _SHORT: Final = frozenset({Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS})
@@ -57,6 +61,34 @@ def patience_of(terms: Terms, owed_at: int, today: int) -> Patience:
     days_late = max(0, today - day_of(grace))
     penalty = max(0, terms.delinquencyRate) * days_late // _YEAR_DAYS
     return Patience(today >= day_of(grace), today >= day_of(last), penalty)
+
+
+def with_penalties(books: Books, row: ContractRow, terms: Terms, patience: Mapping[bytes, Patience]) -> Counter[bytes]:
+    """Return the open payments with each payer's penalty, signed as in ``ContractRow.owed_to_by``.
+
+    The seller under a forward pays in money, on the agreed price of the late units. Other arrears bear it in kind,
+    except units of a redeemed bond, of which no more can be obtained.
+    """
+    amounts, legs = row.owed_to_by(), dict[bytes, int]()
+    if terms.contractType == "FXOUT" and _is_delivered(terms):
+        legs = {asset_id(terms.currency): terms.notionalPrincipal, asset_id(terms.currency2): terms.notionalPrincipal2}
+    for each in row.owed:
+        sign, penalty = -1 if each.payer == row.terms.by else 1, patience[each.payer].penalty
+        if not penalty:
+            continue
+        monies = [asset for asset in legs if require_asset(books, asset).kind is AssetKind.MONEY]
+        if monies and each.asset not in monies and legs.get(each.asset):
+            value = each.total * unit_of(books, each.asset) * legs[monies[0]] // legs[each.asset]
+            amounts[monies[0]] += sign * (value * penalty // ONE // unit_of(books, monies[0]))
+        elif not require_asset(books, each.asset).flags & AssetFlag.MATURED:
+            amounts[each.asset] += sign * (each.total * penalty // ONE)
+    return amounts
+
+
+def _is_delivered(terms: Terms) -> bool:
+    """Return whether both legs of a forward change hands. Only then are both known to be assets of the ledger."""
+    is_held = terms.terminationDate is None and (terms.purchaseDate or 0) < (terms.maturityDate or 0)
+    return is_held and not terms.settlementCurrency and terms.deliverySettlement != "S"
 
 
 def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:

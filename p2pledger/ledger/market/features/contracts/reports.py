@@ -76,7 +76,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
         if row.ended_ms or not read.scope.may_read_any((row.terms.by, row.terms.other)):
             continue
         for owed in row.owed:
-            yield Receivable(row.other(owed.payer), owed.payer, owed.asset, "overdue", owed.amount)
+            yield Receivable(row.other(owed.payer), owed.payer, owed.asset, "overdue", owed.total)
         for account, asset, amount in pledges_of(read.books, key[1:33]):
             yield Receivable(row.other(account), account, asset, "secured", amount)
         state = State.decode(row.state)
@@ -119,7 +119,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
             continue
         for owed in row.owed:
             yield CashFlow(
-                owed.asset, 0, direction(accounts, row.other(owed.payer), owed.payer) * owed.amount, "contract"
+                owed.asset, 0, direction(accounts, row.other(owed.payer), owed.payer) * owed.total, "contract"
             )
         try:
             events = projected(

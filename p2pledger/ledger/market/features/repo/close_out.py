@@ -38,6 +38,7 @@ from p2pledger.ledger.market.features.repo.rows import (
     put_debt,
     put_repo,
     require_agreement,
+    split,
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -103,8 +104,9 @@ class CloseOutReposRule:
             if debt.money == operation.money:
                 put_debt(books, debt, 0)
         queued_ms = require_agreement(books, identifier).next_ms
+        low, excess = split(net_sum)
         put_agreement(
-            books, AgreementRow(row.terms, next_ms=queued_ms, net_payer=debtor, net_sum=min(net_sum, U64_MAX)), 0
+            books, AgreementRow(row.terms, next_ms=queued_ms, net_payer=debtor, net_sum=low, excess=excess), 0
         )
         _pay(prices, place, operation, pledges, debtor, net_sum)
 

@@ -102,7 +102,7 @@ def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
             net += owed if row.seller == terms.by else -owed
     for debt in debts_under(prices.books, terms.id):
         if debt.money == terms.money:
-            net += debt.amount if debt.payer == terms.by else -debt.amount
+            net += debt.total if debt.payer == terms.by else -debt.total
     amount = abs(net) if prices.place.has(Gate.EXACT_CONTRACT_AMOUNTS) else min(abs(net), U64_MAX)
     return terms.by if net > 0 else terms.other, amount
 

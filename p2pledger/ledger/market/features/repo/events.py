@@ -126,7 +126,7 @@ class RepriceRepoRule:
             require_unordered_side(books, place, prices.terms, row.seller)
         if row.is_running:
             delivery.transfer(row.money, row.buyer, row.seller, cash - row.cash)
-        after = replace(row, cash=cash, owed=owed, owed_day=day)
+        after = replace(row.owing(owed), cash=cash, owed_day=day)
         require_room(0, after.amount_due(place, row.rate_day))  # The successor's row must hold it.
         _change(books, place, delivery, row, after)
 
@@ -268,9 +268,11 @@ class DeliverRepoPartRule:
         require(operation.asset == row.asset, f"the collateral is {asset_text(row.asset)}")
         require(0 < units < row.units, "a part is more than nothing and less than all")
         require_unused(books, operation.id)
-        cash, owed = row.cash * units // row.units, row.owed * units // row.units
-        part = replace(row, units=units, cash=cash, owed=owed, paired_with=b"")
-        rest = replace(part, id=operation.id, units=row.units - units, cash=row.cash - cash, owed=row.owed - owed)
+        cash, owed = row.cash * units // row.units, row.total_owed * units // row.units
+        part = replace(row.owing(owed), units=units, cash=cash, paired_with=b"")
+        rest = replace(
+            part.owing(row.total_owed - owed), id=operation.id, units=row.units - units, cash=row.cash - cash
+        )
         delivery = Delivery(operation.code)
         for after in (*step(place, part, today, delivery), rest):
             put_repo(books, place, after)

@@ -19,11 +19,12 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
     open_actions_of,
-    payment_for,
+    payable,
     require_action,
 )
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.ledger.market.features.obligations.income import assign_unpaid, awaits_claim
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.ledger.market.features.repo.deadlines import delayed, retry_ms
 from p2pledger.ledger.market.features.repo.delivery import Delivery
 from p2pledger.ledger.market.features.repo.rows import (
@@ -37,6 +38,7 @@ from p2pledger.ledger.market.features.repo.rows import (
 from p2pledger.ledger.rule import (
     BlockContext,
 )
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
@@ -70,9 +72,12 @@ def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow]) -> li
             if action.terms.kind is ActionKind.REDEMPTION:
                 is_paid = action.status in (ActionStatus.PAYING, ActionStatus.PAID)
                 if row.passes_title and is_paid and not awaits_claim(action, row.buyer):
-                    proceeds = payment_for(action.terms, before.units)
+                    proceeds = _limited(place, payable(action.terms, before.units))
                     proceeds -= assign_unpaid(books, place, action, row.buyer, row.seller, proceeds)
-                    row = replace(row, asset=action.terms.money, units=proceeds, noted_ms=place.time_ms)
+                    units, money = min(proceeds, U64_MAX), action.terms.money
+                    # No account holds more money, so the rest cannot be collateral, and is owed at once.
+                    owe(books, place, row.buyer, row.seller, money, proceeds - units, DebtCause.REPO, row.id)
+                    row = replace(row, asset=money, units=units, noted_ms=place.time_ms)
             elif before.noted_ms < action.record_ms <= place.time_ms:
                 earned[row.agreement, payer, payee, action.terms.id] += before.units
                 row = replace(row, noted_ms=place.time_ms)
@@ -82,10 +87,15 @@ def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow]) -> li
     for (agreement, payer, payee, identifier), more in earned.items():
         action = require_action(books, identifier)
         debt = debt_of(books, agreement, payer, payee, action.terms.money, identifier)
-        units = min(debt.units + more, U64_MAX)
-        debt = replace(debt, units=units, amount=payment_for(action.terms, units))
+        units = _limited(place, debt.total_units + more)
+        debt = debt.owing(_limited(place, payable(action.terms, units)), units)
         put_debt(books, debt, max(action.pay_ms, place.time_ms))
     return found
+
+
+def _limited(place: BlockContext, amount: int) -> int:
+    """Return an amount, which rules version 4 limits to 64 bits."""
+    return amount if place.has(Gate.EXACT_CONTRACT_AMOUNTS) else min(amount, U64_MAX)
 
 
 def current_repos(books: Books, place: BlockContext, agreement: bytes) -> list[RepoRow]:
@@ -103,11 +113,11 @@ def collect_debt(books: Books, place: BlockContext, reference: bytes) -> int:
         put_debt(books, debt, max(action.pay_ms, place.time_ms + wait_ms))
         return 1
     # An amount below the full income shows that an earlier attempt has assigned the unpaid part.
-    if debt.action and action.total and debt.amount == payment_for(action.terms, debt.units):
-        assigned = assign_unpaid(books, place, action, debt.payer, debt.payee, debt.amount)
-        debt = replace(debt, amount=debt.amount - assigned)
+    if debt.action and action.total and debt.total == payable(action.terms, debt.total_units):
+        assigned = assign_unpaid(books, place, action, debt.payer, debt.payee, debt.total)
+        debt = debt.owing(debt.total - assigned, debt.total_units)
     delivery = Delivery()
-    delivery.transfer(debt.money, debt.payer, debt.payee, debt.amount)
+    delivery.transfer(debt.money, debt.payer, debt.payee, debt.total)
     failure, calendar = delivery.attempt(books, place), calendar_under(books, debt.agreement)
     if failure is None:
         put_debt(books, debt, 0)

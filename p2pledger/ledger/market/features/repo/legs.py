@@ -53,12 +53,14 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     calendar = calendar_under(books, row.agreement)
     today = calendar.day_of(place.time_ms)
     row = _after_outage(books, place, calendar, row)
-    if today < row.due_day or not calendar.is_business_day(today):
-        put_repo(books, place, row, calendar.next_settlement_ms(row.due_day, place.time_ms + 1))
-        return _COST
-    partners = [_after_outage(books, place, calendar, each) for each in _partner(books, row, today)]
-    group = [with_late_days(each, today) for each in caught_up(books, place, [row, *partners])]
-    cost, failure = _COST * len(group), _attempt(books, place, group, today)
+    day = calendar.business_day_from(today)
+    partners = [_after_outage(books, place, calendar, each) for each in _partner(books, row, day)]
+    group, cost = _after_backlog(books, place, calendar, [row, *partners], day)
+    if today < row.due_day or today != day:
+        put_repo(books, place, group[0], calendar.next_settlement_ms(row.due_day, place.time_ms + 1))
+        return cost + _COST
+    group = [with_late_days(each, today) for each in caught_up(books, place, group)]
+    cost, failure = cost + _COST * len(group), _attempt(books, place, group, today)
     if failure and group[-1].agreement != row.agreement:
         group = group[:1]
         failure = _attempt(books, place, group, today)
@@ -72,6 +74,31 @@ def _after_outage(books: Books, place: BlockContext, calendar: CalendarRow, row:
     if outage_ms(books, place, row.next_ms) and row.delay.short == (row.seller,):
         row = _skipping(row, calendar.day_of(place.time_ms) - calendar.day_of(row.next_ms))
     return replace(row, delay=row.delay.after_outage(books, place, row.next_ms))
+
+
+def _after_backlog(
+    books: Books, place: BlockContext, calendar: CalendarRow, group: list[RepoRow], day: int
+) -> tuple[list[RepoRow], int]:
+    """Return the repos and the cost of a trial. If a backlog held a late seller's task over midnight and the seller
+    could settle now, its repo bears no interest from the task's day up to ``day``, the first on which it can settle.
+    """
+    if not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+        return group, 0
+    excused = [
+        _skipping(row, day - calendar.day_of(row.next_ms))
+        if row.delay.short == (row.seller,)
+        and calendar.day_of(row.next_ms) < calendar.day_of(place.time_ms)
+        and not outage_ms(books, place, row.next_ms)
+        else row
+        for row in group
+    ]
+    if excused == group:
+        return group, 0
+    mark = books.mark()
+    failure = _attempt(books, place, [with_late_days(each, day) for each in caught_up(books, place, excused)], day)
+    books.back_to(mark)
+    short = failure.short if failure else ()
+    return [old if old.seller in short else new for old, new in zip(group, excused, strict=True)], _COST * len(group)
 
 
 def _skipping(row: RepoRow, days: int) -> RepoRow:
@@ -106,9 +133,9 @@ def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery) -> l
         repaid = 0 if row.repo_kind is RepoKind.PLEDGE else -row.cash
     elif row.rate_day:
         day = max(row.rate_day, row.owed_day)
-        after = _renewed(row, day, replace(row, rate=row.next_rate, owed=row.repurchase_price(day)))
+        after = _renewed(row, day, replace(row.owing(row.amount_due(place, day)), rate=row.next_rate))
     elif row.roll_to:
-        after = _renewed(row, row.end_day, replace(row, end_day=max(row.roll_to, row.end_day), owed=row.cash))
+        after = _renewed(row, row.end_day, replace(row.owing(row.cash), end_day=max(row.roll_to, row.end_day)))
         repaid = row.amount_due(place, today) - row.cash
     else:
         after, repaid = [replace(row, status=RepoStatus.ENDED)], row.amount_due(place, today)

@@ -33,7 +33,6 @@ from p2pledger.ledger.rule import (
     Refused,
 )
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["value_agreement"]
@@ -47,7 +46,7 @@ def value_agreement(books: Books, place: BlockContext, reference: bytes) -> int:
     row, delivery = require_agreement(books, reference), Delivery()
     if row.net_payer or release_idle_margin(books, reference, delivery):
         delivery.make(books, place)
-        put_agreement(books, replace(row, call=ON_TIME, called=0, untold=""), 0)
+        put_agreement(books, row if row.net_payer else replace(row.with_call(ON_TIME, 0), untold=""), 0)
         return _COST
     row = replace(row, call=row.call.after_outage(books, place, row.next_ms))
     repos, calendar = current_repos(books, place, reference), calendar_under(books, reference)
@@ -64,7 +63,7 @@ def value_agreement(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _valued(books: Books, place: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:
-    terms, covered = row.terms, replace(row, call=ON_TIME, called=0, untold="")
+    terms, covered = row.terms, replace(row.with_call(ON_TIME, 0), untold="")
     try:
         debtor, missing = shortfall(Prices(books, place, terms), repos)
     except Refused as refusal:
@@ -81,4 +80,4 @@ def _valued(books: Books, place: BlockContext, row: AgreementRow, repos: Sequenc
             return covered
         if not failure.short:  # The money is blocked for everybody: the grace period begins again.
             call = delayed(books, place, terms.id, ON_TIME, call)
-    return replace(covered, call=call, called=min(missing, U64_MAX))
+    return covered.with_call(call, missing)

@@ -90,7 +90,11 @@ class AgreeRepoTermsRule:
         for asset in [row.asset for row in repos] + [each.asset for each in pledges]:
             require(asset not in dropped, f"{asset_text(asset)} is in use as collateral")
         require_unordered(books, place, pledges)
-        put_agreement(books, replace(before, terms=operation, net_payer=b"", net_sum=0), place.time_ms)
+        put_agreement(
+            books,
+            replace(before, terms=operation, net_payer=b"", net_sum=0, excess=before.excess if before.called else b""),
+            place.time_ms,
+        )
 
 
 def _require_sound(books: Books, terms: AgreeRepoTerms) -> None:
@@ -191,9 +195,9 @@ class MoveRepoMarginRule:
         if operation.withdraw:
             debtor, missing = shortfall(prices, current_repos(books, place, terms.id))
             require_covered(prices, missing if debtor == account else 0, "the margin is needed")
-        elif prices.worth(asset, amount) >= row.called and account in row.call.short:
+        elif prices.worth(asset, amount) >= row.total and account in row.call.short:
             # The call was met as it stood. If the price has fallen since, that is a new call with its own deadline.
-            row = replace(row, call=ON_TIME, called=0)
+            row = row.with_call(ON_TIME, 0)
         put_agreement(books, row, place.time_ms)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
-from p2pledger.ledger.market.conditions.corporate_actions import open_actions_of, payment_for, require_action
+from p2pledger.ledger.market.conditions.corporate_actions import open_actions_of, payable, require_action
 from p2pledger.ledger.market.feature import (
     CashFlow,
     Receivable,
@@ -56,7 +56,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
     for _, debt in books.rows(DebtRow):
         if read.scope.may_read_any((debt.payer, debt.payee)):
             yield Receivable(
-                debt.payee, debt.payer, debt.money, "overdue" if debt.delay.why else "payments", debt.amount
+                debt.payee, debt.payer, debt.money, "overdue" if debt.delay.why else "payments", debt.total
             )
 
 
@@ -84,7 +84,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
                     yield CashFlow(pledge.asset, max(last_days), pledge.units, "repo")
         for debt in debts_under(books, agreement):
             day = 0 if debt.delay.why else calendar.day_of(debt.next_ms)
-            yield CashFlow(debt.money, day, direction(accounts, debt.payee, debt.payer) * debt.amount, "repo")
+            yield CashFlow(debt.money, day, direction(accounts, debt.payee, debt.payer) * debt.total, "repo")
 
 
 def _manufactured_income(
@@ -102,5 +102,5 @@ def _manufactured_income(
         action, last_day = require_action(read.books, identifier), row.roll_to or row.end_day
         has_ended = not row.passes_title and last_day and calendar.settlement_ms(last_day) < action.record_ms
         if action.terms.kind is not ActionKind.REDEMPTION and row.noted_ms < action.record_ms and not has_ended:
-            amount = direction(accounts, payee, payer) * payment_for(action.terms, row.units)
+            amount = direction(accounts, payee, payer) * payable(action.terms, row.units)
             yield CashFlow(action.terms.money, calendar.day_of(action.pay_ms), amount, "repo")

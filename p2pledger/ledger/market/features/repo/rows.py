@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from enum import IntEnum
 from itertools import islice
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
@@ -18,7 +18,7 @@ from p2pledger.ledger.rule import (
 )
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.codec import U64_MAX, big_bytes
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
@@ -28,7 +28,7 @@ from p2pledger.primitives.market.repos import (
     agreement_id,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed
+from p2pledger.primitives.schema.forms import Formed, since
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = [
@@ -55,6 +55,15 @@ __all__ = [
 
 MOST_OPEN: Final = 256
 """Open repos under one agreement. A valuation and a close-out read all of them at once."""
+
+
+def split(total: int) -> tuple[int, bytes]:
+    """Return as much of a number as a 64-bit field holds, and the excess in big-endian bytes."""
+    return min(total, U64_MAX), big_bytes(max(0, total - U64_MAX))
+
+
+def _joined(field: int, excess: bytes) -> int:
+    return field + int.from_bytes(excess, "big")
 
 
 class RepoStatus(IntEnum):
@@ -115,6 +124,17 @@ class AgreementRow(PartRow):
     untold: str = ""
     net_payer: bytes = b""
     net_sum: int = 0
+    excess: Annotated[bytes, since(5)] = b""
+    """Of ``called`` or ``net_sum`` (``split``); at most one of them is set."""
+
+    @property
+    def total(self) -> int:
+        """The whole margin call, or the whole sum of the close-out."""
+        return _joined(self.called or self.net_sum, self.excess)
+
+    def with_call(self, call: Delay, total: int) -> AgreementRow:
+        called, excess = split(total)
+        return replace(self, call=call, called=called, excess=excess)
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +174,15 @@ class RepoRow(PartRow):
     rate_day: int = 0
     next_rate: int = NO_RATE
     successors: tuple[bytes, ...] = ()
+    owed_excess: Annotated[bytes, since(5)] = b""
+
+    @property
+    def total_owed(self) -> int:
+        return _joined(self.owed, self.owed_excess)
+
+    def owing(self, total: int) -> RepoRow:
+        owed, excess = split(total)
+        return replace(self, owed=owed, owed_excess=excess)
 
     @property
     def agreement(self) -> bytes:
@@ -189,7 +218,7 @@ class RepoRow(PartRow):
     def _exact_price(self, day: int) -> int:
         days = max(0, min(day, self.end_day or day) - self.owed_day)
         above, below = self.cash * (self.rate - NO_RATE) * days, BILLION * self.year_days
-        return max(0, self.owed + (2 * above + below) // (2 * below))
+        return max(0, self.total_owed + (2 * above + below) // (2 * below))
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,6 +242,20 @@ class DebtRow(PartRow):
     units: int = 0
     next_ms: int = 0
     delay: Delay = ON_TIME
+    excess: Annotated[bytes, since(5)] = b""
+    units_excess: Annotated[bytes, since(5)] = b""
+
+    @property
+    def total(self) -> int:
+        return _joined(self.amount, self.excess)
+
+    @property
+    def total_units(self) -> int:
+        return _joined(self.units, self.units_excess)
+
+    def owing(self, total: int, total_units: int) -> DebtRow:
+        (amount, excess), (units, units_excess) = split(total), split(total_units)
+        return replace(self, amount=amount, excess=excess, units=units, units_excess=units_excess)
 
 
 @dataclass(frozen=True, slots=True)

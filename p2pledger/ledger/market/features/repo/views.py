@@ -68,9 +68,11 @@ def repo(read: Reading, fields: Fields) -> Repos:
 
 def _line(read: Reading, row: RepoRow) -> RepoLine:
     day = row.end_day or calendar_under(read.books, row.agreement).day_of(read.place.time_ms)
-    priced = row
+    priced, text = row, _repo_text(read, row)
     if 0 < row.rate_day < day:
-        priced = replace(row, rate=row.next_rate, owed=row.repurchase_price(row.rate_day), owed_day=row.rate_day)
+        priced = replace(row.owing(row.amount_due(read.place, row.rate_day)), rate=row.next_rate, owed_day=row.rate_day)
+    if (price := priced.amount_due(read.place, day)) > U64_MAX:
+        text = f"{text or 'it has ended'}; the repurchase price is {_amount(read, row.money, price)}"
     return RepoLine(
         row.id,
         row.package,
@@ -90,7 +92,7 @@ def _line(read: Reading, row: RepoRow) -> RepoLine:
         priced.repurchase_price(day),
         row.income.name.lower(),
         row.successors,
-        _repo_text(read, row),
+        text,
     )
 
 
@@ -169,19 +171,19 @@ def _repo_text(read: Reading, row: RepoRow) -> str:
 def _debt_text(read: Reading, row: DebtRow) -> str:
     cause = "after the close-out"
     if row.action:
-        cause = f"as income of {_amount(read, require_action(read.books, row.action).terms.asset, row.units)}"
-    owes = f"{read.called(row.payer)} owes {read.called(row.payee)} {_amount(read, row.money, row.amount)} {cause}"
+        cause = f"as income of {_amount(read, require_action(read.books, row.action).terms.asset, row.total_units)}"
+    owes = f"{read.called(row.payer)} owes {read.called(row.payee)} {_amount(read, row.money, row.total)} {cause}"
     return f"{owes}; {_late_text(read, row.delay)}" if row.delay.why else owes
 
 
 def _call_text(read: Reading, row: AgreementRow) -> str:
     sides = f"{read.called(row.terms.by)} and {read.called(row.terms.other)}"
-    return f"margin call of {_amount(read, row.terms.money, row.called)} between {sides}; {_late_text(read, row.call)}"
+    return f"margin call of {_amount(read, row.terms.money, row.total)} between {sides}; {_late_text(read, row.call)}"
 
 
 def _agreement_text(read: Reading, row: AgreementRow) -> str:
     if row.net_payer:
-        return f"closed out: {read.called(row.net_payer)} owed {_amount(read, row.terms.money, row.net_sum)} net"
+        return f"closed out: {read.called(row.net_payer)} owed {_amount(read, row.terms.money, row.total)} net"
     texts = [_call_text(read, row)] if row.called else []
     if row.untold:
         texts.append(untold_text(read, row.terms.publishers, row.untold, row.next_ms))
@@ -206,7 +208,7 @@ def _tasks(read: Reading, item: DueItem) -> Iterator[TaskLine]:
     if item.kind is DueKind.REPO:
         row = require_repo(books, reference)
         if row.delay.why:
-            cash = row.repurchase_price(row.due_day)
+            cash = row.amount_due(read.place, row.due_day)
             about = f"repo of {_amount(read, row.asset, row.units)} for {_amount(read, row.money, cash)}"
             yield from late(row.delay, (row.seller, row.buyer), "cover_repo", f"{about}: {_repo_text(read, row)}")
     elif item.kind is DueKind.REPO_DEBT:

@@ -22,7 +22,7 @@ from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Cause
 from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.market.contracts import AgreeContract
-from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.names import AssetKind, asset_id
 from tests.ledger.market.market_world import DAY_MS
 from tests.ledger.market.walk.books.records import Block, Task, is_quarantined, may_lack, name, redemption
 from tests.ledger.market.walk.books.schedules import Payment, schedule_of
@@ -170,6 +170,9 @@ def _fined(books: Books, deal: Deal, events: Sequence[Payment], paid: Mapping[by
     due, paid, payers = Counter(), Counter(paid), set()
     for each in events:
         due.update(each.amounts)
+    # The late seller of a security is fined out of its price.
+    is_sale = deal.terms.contractType == "FXOUT" and any(books.asset(each).kind is AssetKind.SECURITY for each in due)
+    prices = {asset: amount for asset, amount in due.items() if is_sale and books.asset(asset).kind is AssetKind.MONEY}
     for asset in list(due):
         # The redemption money replaces the bonds that were not delivered.
         if books.asset(asset).flags & AssetFlag.MATURED and (terms := redemption(books, asset)):
@@ -179,6 +182,11 @@ def _fined(books: Books, deal: Deal, events: Sequence[Payment], paid: Mapping[by
     for asset in {*due, *paid}:
         excess = (paid[asset] - due[asset]) * (1 if due[asset] > 0 else -1)
         if abs(excess) <= 1:
+            continue
+        if price := prices.get(asset):
+            if abs(excess) > deal.max_fine(max(abs(price), abs(due[asset])), events[0].day, today) + 1:
+                return None
+            payers.add(deal.payer_of(paid[asset] - due[asset]))
             continue
         if not events or not 0 < excess <= deal.max_fine(due[asset], events[0].day, today) + 1:
             return None
