@@ -17,6 +17,7 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.offers.rules import OfferRow
+from p2pledger.ledger.market.features.settlement.fees import hidden_legs
 from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
@@ -28,6 +29,7 @@ from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.names import AssetKind
@@ -139,7 +141,9 @@ class _Pricing:
         if concerns(self._read, key, row):
             venue = self._name(row.by) if row.origin is Origin.VENUE else ""
             what = row.reference, row.trade_day, "instruction", key
-            for part, pair in enumerate(self._paired(agreed_legs(books, key)), 1):
+            legs = agreed_legs(books, key)
+            hidden = hidden_legs(self._read.scope, books, replace(row, leg_count=len(legs)), legs)
+            for part, pair in enumerate(self._paired([leg for at, leg in enumerate(legs) if at not in hidden]), 1):
                 values = *self._terms(*pair), *what, part
                 yield Trade(settled.time_ms, settled.height, venue, *values)
 

@@ -38,6 +38,7 @@ enum {
     GATE_RETRY_WHEN_FUNDED = 5,
     GATE_NO_FAULT_NO_PENALTY = 5,
     GATE_PENALTIES_NEVER_LAPSE = 5,
+    GATE_AFFIRM_WITHOUT_FEES = 5,
 };
 
 /* Operations. */

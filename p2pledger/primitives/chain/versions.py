@@ -46,7 +46,7 @@ class Gate(Enum):
     CONTRACT_ROLL_DAY = 5, "The schedule of a new contract keeps its day of the month after a shorter month."
     CONTRACT_AMOUNTS_FIT = 5, "Terms with a payment above 2^64 - 1 smallest units are refused instead of clipped."
     AMORTISING_BONDS = 5, "A serviced bond may repay its principal in instalments."
-    EVENTS_HAPPEN_ONCE = 5, "No calendar change repeats or skips an event of a contract or a serviced bond."
+    EVENTS_HAPPEN_ONCE = 5, "No calendar change repeats, skips or reorders an event of a contract or a serviced bond."
     CONTRACT_DEBTS_SURVIVE = 5, "Debts that collateral does not cover outlive a contract or a repo as obligations."
     CONTRACT_CLOCKS_FOLLOW_FAULT = (
         5,
@@ -67,6 +67,7 @@ class Gate(Enum):
     RETRY_WHEN_FUNDED = 5, "With rules for fails, a failing trade is retried when its units arrive or a hold ends."
     NO_FAULT_NO_PENALTY = 5, "Outages, quarantines and freezes cost no penalty, and outages delay expiry and buy-in."
     PENALTIES_NEVER_LAPSE = 5, "A penalty waits for its reference price however long that takes."
+    AFFIRM_WITHOUT_FEES = 5, "A side may affirm the digest of an instruction without the fees of other parties."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -253,7 +253,7 @@ class InstructionStatement:
 
     ``rules_version`` is that of the rules under which it was locked, 0 before. ``stopped_by`` are orders of authority
     that reach what it moves. ``digest`` is what its participants affirm, over all legs. In a closed network ``legs``
-    omits the fees of others, and ``digest`` is then zeros unless the reader has yet to affirm.
+    omits the fees of others, and so does ``digest``, which is then zeros unless the reader has yet to affirm.
     """
 
     line: InstructionLine

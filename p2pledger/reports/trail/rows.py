@@ -15,6 +15,7 @@ from p2pledger.ledger.tables import Holding, PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
+from p2pledger.primitives.text.rates import rate_text
 from p2pledger.reports.names import amount_of
 
 __all__ = ["Change", "FieldChange", "account_text", "change_of"]
@@ -25,6 +26,7 @@ _OTHER_KEY_PARTS: Final = {Table.BENEFICIARIES: (32, 16, 32), Table.CLAIMS: (32,
 _AMOUNTS: Final = frozenset(
     {"amount", "free", "locked", "issued", "redeemed", "quantity", "arrived", "departed", "issue_size"}
 )
+_RATES: Final = frozenset({"rate", "next_rate", "cash_rate", "haircut", "price_tolerance"})
 _INTERNAL: Final = frozenset({"legs_digest", "legs_there", "due_kind", "is_principal", "over"})
 _KINDS: Final[dict[tuple[Table, int | None], Any]] = {
     (row.table, row.kind if issubclass(row, PartRow) else None): row for feature in FEATURES for row in feature.rows
@@ -117,6 +119,8 @@ def _text(books: Books, name: str, value: Any, asset: Any = b"") -> str:
             return "yes" if value else "no"
         case int() if name.endswith(("_ms", "_day")):
             return (time_text if name.endswith("_ms") else day_text)(value) if value else ""
+        case int() if name in _RATES:
+            return rate_text(value)
         case int() if isinstance(asset, bytes) and len(asset) == 16 and (row := books.asset(asset)):
             return f"{amount_of(value, row.decimals):f}"
         case bytes():

@@ -13,7 +13,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
 from p2pledger.ledger.market.reading.readers import Reader
-from p2pledger.primitives.market.instructions import AddLegs, Instruct, Leg, Origin
+from p2pledger.primitives.market.instructions import AddLegs, Instruct, Leg, Origin, legs_digest, terms_digest
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.forms import Operation
 
@@ -33,6 +33,21 @@ def visible_legs(scope: Reader, books: Books, identifier: bytes, row: Instructio
     return [leg for index, leg in enumerate(legs) if index not in hidden]
 
 
+def digest_for(books: Books, identifier: bytes, row: InstructionRow, account: bytes) -> bytes:
+    """Return the digest that an account may affirm without learning other parties' fees, which it leaves out.
+
+    A hidden amount could be found by trying values against the digest of all legs.
+    """
+    legs, party = legs_of(books, identifier), holder_of(books, account)
+    fees = _fees(books, row.by if row.origin is Origin.VENUE else b"", legs, is_complete=True)
+    known = (
+        Leg(leg.giver, leg.taker, leg.asset, leg.amount)
+        for index, leg in enumerate(legs)
+        if index not in fees or party in (holder_of(books, leg.giver), holder_of(books, leg.taker))
+    )
+    return legs_digest(known, terms_digest(row.trade_day, row.settle_day, row.calendar))
+
+
 def reveals_fees(scope: Reader, operation: Operation) -> bool:
     """Return whether an operation holds a fee that the reader may not see."""
     if not isinstance(operation, Instruct | AddLegs) or scope.may_read(operation.by):
@@ -45,16 +60,21 @@ def reveals_fees(scope: Reader, operation: Operation) -> bool:
 
 
 def _hidden(scope: Reader, books: Books, venue: bytes, legs: Sequence[LegRow | Leg], *, is_complete: bool) -> set[int]:
+    fees = _fees(books, venue, legs, is_complete=is_complete)
+    return {at for at in fees if not scope.may_read_any((legs[at].giver, legs[at].taker), legs[at].asset)}
+
+
+def _fees(books: Books, venue: bytes, legs: Sequence[LegRow | Leg], *, is_complete: bool) -> set[int]:
     """While legs are missing, any cash leg may turn out to be a fee."""
     party = cache(partial(holder_of, books))
     givers = {party(leg.giver) for leg in legs}
     traders = {party(leg.giver) for leg in legs if party(leg.taker) in givers}
-    hidden = set()
+    fees = set()
     for index, leg in enumerate(legs):
         asset, giver, taker = books.asset(leg.asset), party(leg.giver), party(leg.taker)
         if asset is None or asset.kind is not AssetKind.MONEY:
             continue
         is_fee = (venue and party(venue) in (giver, taker)) or (giver in traders and taker not in givers)
-        if (is_fee or not is_complete) and not scope.may_read_any((leg.giver, leg.taker), leg.asset):
-            hidden.add(index)
-    return hidden
+        if is_fee or not is_complete:
+            fees.add(index)
+    return fees

@@ -26,6 +26,7 @@ from p2pledger.ledger.market.features.settlement.agreement import (
 )
 from p2pledger.ledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.ledger.market.features.settlement.fails.waiting import retry_released
+from p2pledger.ledger.market.features.settlement.fees import digest_for
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -160,7 +161,8 @@ class AffirmRule:
 
     who may     a participant: the counterparty, and everybody who gives
     signed by   account
-    needs       an accepted instruction that is not locked; the digest over its days and all of its legs
+    needs       an accepted instruction that is not locked; the digest over its days and all of its legs, or from
+                rules version 5 on all but the fees of other parties
     changes     the participant's row; the instruction is matched if this was the agreement that it waited for
     refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable, bad_legs,
                 bad_netting, expelled, over_limit
@@ -174,7 +176,12 @@ class AffirmRule:
         identifier, row = principal_of(books, operation.instruction)
         said = require_participant(books, identifier, operation.account)
         require_revocable(row)
-        if row.processing is not Processing.ACCEPTED or operation.legs != row.legs_digest:
+        if row.processing is not Processing.ACCEPTED:
+            raise Refused(Reason.BAD_LEGS)
+        if operation.legs != row.legs_digest and not (
+            place.has(Gate.AFFIRM_WITHOUT_FEES)
+            and operation.legs == digest_for(books, identifier, row, operation.account)
+        ):
             raise Refused(Reason.BAD_LEGS)
         if said.affirmed:
             return

@@ -10,7 +10,7 @@ from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.conditions.venues import Venue
 from p2pledger.ledger.market.features.settlement.closures import foreseen
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.ledger.market.features.settlement.fees import visible_legs
+from p2pledger.ledger.market.features.settlement.fees import digest_for, visible_legs
 from p2pledger.ledger.market.features.settlement.reasons import Standing
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -21,11 +21,13 @@ from p2pledger.ledger.market.features.settlement.rows import (
     affirmation_key,
     legs_of,
     participants_of,
+    require_instruction,
 )
 from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.ledger.market.features.settlement.shortfalls import short_of_legs
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.views import (
     Forecast,
@@ -93,10 +95,6 @@ def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Stand
     legs = visible_legs(read.scope, read.books, identifier, row)
     principal = identifier if row.is_principal else row.pair
     participants = list(participants_of(read.books, principal))
-    # A hidden amount can be guessed from the digest, so only a reader that needs it to affirm gets it.
-    must_affirm = row.is_open and read.scope.may_read_any(
-        account for account, said in participants if not said.affirmed
-    )
     moments: tuple[tuple[str, Moment], ...] = (
         ("entry", row.entry), ("irrevocable", row.irrevocable), ("final", row.final),
     )  # fmt: skip
@@ -119,9 +117,20 @@ def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Stand
         ),
         tuple(orders),
         row.leg_count,
-        row.legs_digest if len(legs) == row.legs_there or must_affirm else bytes(32),
+        row.legs_digest if len(legs) == row.legs_there else _digest_to_affirm(read, principal),
         tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs),
     )
+
+
+def _digest_to_affirm(read: Reading, principal: bytes) -> bytes:
+    """Return the digest for a reader from whom fees are hidden: zeros, unless it can affirm the instruction."""
+    row = require_instruction(read.books, principal)
+    if row.is_open and row.processing is Processing.ACCEPTED:
+        for account, said in participants_of(read.books, principal):
+            if not said.affirmed and read.scope.may_read(account):
+                is_hidden = read.place.has(Gate.AFFIRM_WITHOUT_FEES)
+                return digest_for(read.books, principal, row, account) if is_hidden else row.legs_digest
+    return bytes(32)
 
 
 def forecast(read: Reading, fields: Fields) -> Forecast:

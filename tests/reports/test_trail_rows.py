@@ -1,0 +1,18 @@
+"""Rows of the state in the words of a trail."""
+
+from p2pledger.ledger.market.features.repo.rows import AgreementRow, RepoRow
+from p2pledger.ledger.tables import Table
+from p2pledger.reports.trail.rows import change_of
+from tests.ledger.market import test_repos as repos
+from tests.ledger.market.market_world import founded
+from tests.ledger.market.test_contract_defaults import repo_market
+
+
+def test_rates_are_shown_in_per_cent():
+    empty, world = founded().books, repo_market()
+    repo = repos.started(world, rate=repos.DAILY)
+    keys = RepoRow.key(repo), AgreementRow.key(repos.TERMS.id)
+    shown = {each.field: each.after for key in keys for each in change_of(Table.REPOS, key, empty, world.books).fields}
+    assert shown["rate"] == "36.5%"
+    assert "haircut 0%" in shown["terms"]
+    assert "price_tolerance 5%" in shown["terms"]
