@@ -107,7 +107,8 @@ def _block(look: Look, height: int) -> Found:
 
 
 def _instruction(look: Look, line: InstructionLine) -> Found:
-    detail = f"{look.read.called(line.by)} and {look.read.called(line.counterparty)}; {line.settlement}"
+    sides = " and ".join(look.read.called(each) for each in (line.by, line.counterparty) if each)
+    detail = f"{sides}; {line.settlement}"
     return Found("instruction", line.id.hex(), line.reference or line.id.hex()[:16], detail)
 
 

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,10 @@ def market(cluster: Cluster) -> Market:
         terms = {"trade_day": made.day(0), "settle_day": made.day(day), "reference": reference}
         do.instruct(by="VENUE-A", origin="venue", tolerance=0, leg_count=4, legs=legs, **terms).check()
         do.settle(by="VENUE-A", instruction=reference)
+    before_ms = cluster.ledger().transfer("broker-8", "broker-7", CASH, 1).time_ms
+    cluster.advance(timedelta(days=1))
+    while cluster.ledger().transfer("broker-8", "broker-7", CASH, 1).time_ms < before_ms + 86_000_000:
+        pass
     assert made.run("readers", "close").code == 0
     catch_up(cluster)
     return made
@@ -80,7 +85,7 @@ def test_the_http_api_from_which_the_explorer_reads(cluster: Cluster, market: Ma
         found = [web.get(f"instructions/{reference}", **token) for reference in TRADES]
         heights = {step["height"] for each in found for step in each["steps"]}
         paths = [
-            "instructions", "exceptions", "due", "trades", "reports/fails", "reports/exposure", "search?q=DONE",
+            "instructions", "exceptions", "due", "trades", "reports/fails", "reports/exposure", "search?text=DONE",
             *(f"parties/broker-1/{each}" for each in ("positions", "tasks", "events", "ladder")),
             *(f"blocks/{height}/transactions" for height in heights),
             *(f"views/settled?height={height}&skip=0" for height in heights),
