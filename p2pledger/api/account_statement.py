@@ -132,7 +132,7 @@ class Line:
 class AccountStatement:
     """``spans``: between which blocks it is, mostly one for all registers. ``account_statement`` opens it.
 
-    ``obligations``: the debts of and to the accounts that were open at the close. A reader that may see only the
+    ``obligations``: the debts of and to the ``accounts`` that were open at the close. A reader that may see only the
     holdings of one asset gets none.
     """
 
@@ -142,7 +142,9 @@ class AccountStatement:
         spans: Sequence[Span],
         balances: Sequence[Balance],
         obligations: Sequence[ObligationLine] = (),
+        accounts: Sequence[bytes] = (),
     ) -> None:
+        self.accounts = frozenset(accounts)
         self.spans, self.balances, self.obligations = tuple(spans), tuple(balances), tuple(obligations)
         self._file = file
 
@@ -206,7 +208,7 @@ async def account_statement(
         for place in sorted({*before, *moved, *after}):
             nothing = Decimal(0).scaleb(-decimals[asset_id(place[1])])
             balances.append(Balance(*place, *(each.get(place, nothing) for each in (before, moved, after))))
-        yield AccountStatement(file, spans, balances, await _owed(client, accounts, asset, closings))
+        yield AccountStatement(file, spans, balances, await _owed(client, accounts, asset, closings), accounts)
 
 
 def _day(text: str) -> int:

@@ -163,6 +163,8 @@ class AccountFlag(IntFlag):
     """it has limited how much of some asset it accepts"""
     EXPELLED = 8
     """its party is expelled. No guard asks for it: it concerns what the account signs, and trades in its name"""
+    INDEBTED = 16
+    """it is the debtor of an open obligation"""
 
 
 class AssetFlag(IntFlag):

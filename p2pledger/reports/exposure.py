@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from copy import copy
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cache, partial
 from typing import Final
 
 from p2pledger.ledger.market.catalogue import FEATURES
+from p2pledger.ledger.market.conditions.parties import accounts_of, holder_of
 from p2pledger.ledger.market.feature import NotApplicable
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.reports.names import amount_of, party_text
@@ -41,6 +43,9 @@ class Exposure:
 
 def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple[Exposure, ...]:
     """By asset, the greatest first. ``party``: on either side. ``asset``: 16 bytes, or the 12 of an ISIN."""
+    if party:
+        read, holder = copy(read), holder_of(read.books, party)
+        read.subjects = frozenset((holder, *accounts_of(read.books, holder)))
     named = cache(partial(party_text, read.books))
     sums: defaultdict[tuple[str, str, bytes], Counter[str]] = defaultdict(Counter)
     for feature in FEATURES:

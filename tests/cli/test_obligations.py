@@ -1,7 +1,8 @@
-"""An unfunded coupon on a real cluster: the debt in the library, commands, statements and SQL, and its write-off."""
+"""Unfunded coupons on a real cluster: the debts in the library, commands, statements and SQL, and how they end."""
 
 from __future__ import annotations
 
+import csv
 import json
 import time
 from datetime import timedelta
@@ -14,50 +15,85 @@ from p2pledger import Cluster
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.cli.commands import Command
 
-NOTE, CASH = "DE0005140008@CSDC", "CNY@ICBC"
+CASH = "USD@ICBC"
 
 
 @pytest.mark.slow
-async def test_an_unfunded_coupon_is_owed_until_it_is_written_off(p2pledger: Command, tmp_path: Path) -> None:
-    """The coupon is 10,900,000.00, and the issuer has 10,000,000.00."""
-    day = time.time_ns() // 1_000_000 // DAY_MS + 1
-    async with Cluster(1, seed=7, directory=tmp_path / "cluster", index=True) as cluster:
+async def test_unfunded_coupons_are_owed_until_their_parties_end_them(p2pledger: Command, tmp_path: Path) -> None:
+    """Each broker holds a note of the other, and neither has the money of its coupon."""
+    day, folder = time.time_ns() // 1_000_000 // DAY_MS + 2, tmp_path / "cluster"
+    async with Cluster(1, seed=7, directory=folder, index=True) as cluster:
         ledger = await cluster.ledger("broker-1")
         holder = (await ledger.names()).accounts["broker-1"]
 
-        async def run(*words: str) -> str:
-            done = await trio.to_thread.run_sync(p2pledger, *words, "--directory", tmp_path / "cluster")
+        async def run(line: str, *words: str) -> str:
+            done = await trio.to_thread.run_sync(p2pledger, *line.split(), *words, "--directory", folder)
             assert done.code == 0, done
             return done.data
 
-        for line in (
-            f"define --asset {NOTE} --kind security --decimals 0 --issuer broker-6 --name Note",
-            f"issue --asset {NOTE} --target broker-1 --amount 1000",
-            (
-                f"announce-action --by broker-6 --kind interest --asset {NOTE} --per 1 --money {CASH} --amount 10900 "
-                f"--record-day {day_text(day)} --payment-day {day_text(day + 1)}"
-            ),
-        ):
-            await run("market", *line.split())
-        cluster.advance(timedelta(days=33))
-        with trio.fail_after(120):
-            while True:
-                if lines := (await ledger.client.obligations(holder)).statement.lines:
-                    break
-                await trio.sleep(0.05)
-        [debt] = lines
-        assert (debt.amount, debt.cause, debt.creditor) == ("900000.00", "income", holder)
+        async def run_alone(member: str, line: str) -> str:
+            """Run a command while the directory has no other member's key."""
+            others = [path for path in (folder / "keys").glob("*.json") if path.stem != member]
+            for path in others:
+                path.rename(tmp_path / path.name)
+            data = await run(line)
+            for path in others:
+                (tmp_path / path.name).rename(path)
+            return data
 
-        assert "900,000.00" in await run("obligations", "broker-6")
-        statement = "statement", "broker-1", "--from", day_text(day)
-        assert "open obligations at the close" in await run(*statement)
-        [listed] = json.loads(await run(*statement, "--json"))["obligations"]
-        assert (listed["amount"], listed["asset"]) == ("900000.00", CASH)
-        assert json.loads(await run(*statement, "--to", day_text(day), "--json"))["obligations"] == []
+        async def owed(*amounts: str) -> list[str]:
+            """Wait for these debts, and return their identifiers."""
+            with trio.fail_after(120):
+                while True:
+                    lines = (await ledger.client.obligations(holder)).statement.lines
+                    if tuple(line.amount for line in lines) == amounts:
+                        return [line.obligation.hex() for line in lines]
+                    await trio.sleep(0.05)
+
+        async def do(operation: str, **fields: str | int) -> None:
+            (await ledger.do(operation, **fields)).check()
+
+        await do("define", asset=CASH, kind="money", decimals=2, issuer="ICBC", name="Dollar")
+        days = {"record_day": day_text(day), "payment_day": day_text(day + 1)}
+        for note, issuer, owner, coupon in (
+            ("DE0005140008@CSDC", "broker-6", "broker-1", 900),
+            ("US0378331005@CSDC", "broker-1", "broker-6", 200),
+        ):
+            await do("define", asset=note, kind="security", decimals=0, issuer=issuer, name="Note")
+            await do("issue", asset=note, target=owner, amount=1_000)
+            await do(
+                "announce_action", by=issuer, kind="interest", asset=note, per=1, money=CASH, amount=coupon, **days
+            )
+        # Midnight UTC begins a period of six hours, in which the issuer's money is distributed once.
+        cluster.advance(timedelta(milliseconds=(day + 33) * DAY_MS + 60_000 - time.time_ns() // 1_000_000))
+        debt, claim = await owed("200000.00", "900000.00")
+
+        assert "900,000.00" in await run_alone("broker-6", "obligations broker-6")
+        assert "broker-6 owes broker-1 900,000.00" in await run_alone("broker-6", "tasks broker-6")
+        statement = f"statement broker-1 --from {day_text(day)}"
+        assert "open obligations at the close" in await run(statement)
+        listed = json.loads(await run(statement, "--json"))["obligations"]
+        assert [(each["amount"], each["asset"]) for each in listed] == [("200000.00", CASH), ("900000.00", CASH)]
+        assert json.loads(await run(statement, "--to", day_text(day), "--json"))["obligations"] == []
+        rows = csv.DictReader((await run(statement, "--csv")).splitlines())
+        assert [(row["with"], row["for"], row["balance"]) for row in rows if row["line"] == "obligation"] == [
+            ("broker-6", f"obligation {debt}", "-200000.00"),
+            ("broker-6", f"obligation {claim}", "900000.00"),
+        ]
+        lines = json.loads(await run(f"report exposure --party broker-1 --asset {CASH} --json"))["lines"]
+        assert [(line["debtor"], line["net"]) for line in lines] == [
+            ("broker-6", "700000.00"),
+            ("broker-1", "-700000.00"),
+        ]
         query = "select debtor, creditor, amount_text from obligations where amount = 900000"
         row = json.loads(await run("sql", query, "--format", "jsonl"))
         assert row == {"debtor": "broker-6", "creditor": "broker-1", "amount_text": "900000.00"}
 
-        terms = f"--creditor broker-1 --obligation {debt.obligation.hex()} --asset {CASH} --amount 900000"
-        await run("market", "write-off-obligation", *terms.split())
-        assert json.loads(await run("obligations", "broker-1", "--json"))["lines"] == []
+        await run_alone("broker-6", f"market set-off-obligations --by broker-6 --obligation {claim} --against {debt}")
+        await do("issue", asset=CASH, target="broker-6", amount=100_000)
+        await owed("600000.00")
+        await do("issue", asset=CASH, target="broker-6", amount=50_000)
+        terms = f"--obligation {claim} --asset {CASH} --amount"
+        await run_alone("broker-6", f"market pay-obligation --source broker-6 {terms} 50000")
+        await run_alone("broker-1", f"market write-off-obligation --creditor broker-1 {terms} 550000")
+        await owed()

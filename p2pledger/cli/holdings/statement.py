@@ -149,7 +149,10 @@ def _row(line: Line) -> tuple[str, ...]:
 
 
 def _print_csv(found: AccountStatement, called: dict[bytes, str]) -> None:
-    """For spreadsheets: in each bucket the opening balance and all amounts make the closing one."""
+    """For spreadsheets: in each bucket the opening balance and all amounts make the closing one.
+
+    An open obligation has no bucket and no amount. Its balance is negative for the debtor.
+    """
     print_csv(_COLUMNS, _csv_rows(found, called))
 
 
@@ -165,6 +168,14 @@ def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tup
         moment = time_text(line.time_ms).removesuffix(" UTC"), Decimal(line.height)
         yield name, line.asset, "movement", *moment, *words, line.amount, line.balance, line.transaction.hex()
     yield from (end("closing", each, each.closing) for each in found.balances)
+    for debt in found.obligations:
+        since = time_text(debt.since_ms).removesuffix(" UTC")
+        sides = (debt.debtor, debt.creditor, f"-{debt.amount}"), (debt.creditor, debt.debtor, debt.amount)
+        for account, other, amount in sides:
+            if account in found.accounts:
+                name, counterparty = (called.get(each, each.hex()) for each in (account, other))
+                details = debt.cause.replace("_", " "), counterparty, f"obligation {debt.obligation.hex()}"
+                yield name, asset_text(debt.asset), "obligation", since, "", *details, "", "", Decimal(amount), ""
 
 
 def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:

@@ -141,6 +141,7 @@ enum {
     ACCOUNT_OMNIBUS = 2,
     ACCOUNT_TRUST_LIMITED = 4,
     ACCOUNT_EXPELLED = 8,
+    ACCOUNT_INDEBTED = 16,
 };
 
 /* Kinds of limits. */

@@ -11,8 +11,8 @@ from p2pledger.ledger.market.features.obligations import views
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, obligation_id, owe
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.reading.access import NoView, Reading
-from p2pledger.ledger.tables import Table
-from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.ledger.tables import AccountFlag, Table
+from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -25,7 +25,18 @@ from p2pledger.primitives.responses.views import Tasks
 from p2pledger.reports.exposure import exposures
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.closing import close
-from tests.ledger.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, World, account, founded, with_money
+from tests.ledger.market.market_world import (
+    BOND,
+    CASH,
+    DAY_MS,
+    OTHER_CASH,
+    World,
+    account,
+    founded,
+    in_bulk,
+    with_money,
+)
+from tests.ledger.market.test_market_claims import sold
 from tests.ledger.market.test_servicing import announced, fund, market, run_to, told
 from tests.ledger.market.trading import TODAY, at
 from tests.ledger.small_market import key
@@ -242,3 +253,85 @@ def test_the_view_has_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     while pages[-1].next:
         pages.append(told(world, Obligations, "obligations", DAVE, pages[-1].next))
     assert [line.obligation for page in pages for line in page.lines] == identifiers[:3] + sorted(identifiers[3:6])
+
+
+def is_indebted(world: World, who: bytes) -> bool:
+    return bool(world.books.account(who).flags & AccountFlag.INDEBTED)
+
+
+def test_a_debtor_cannot_pass_on_what_it_receives_and_pays_in_the_next_block() -> None:
+    world = founded()
+    owed(world, (DAVE, BOB, 500))
+    retry(world)
+    received = Transfer(ALICE, DAVE, CASH, 600)
+    for spent in (Transfer(DAVE, CAROL, CASH, 101), Lock(DAVE, CASH, 101, CAROL)):
+        world.refuse("insufficient_free", [received, spent], "alice", "dave", rule="reserved for obligations")
+    world.do([received, Transfer(DAVE, CAROL, CASH, 100), Transfer(DAVE, CAROL, OTHER_CASH, 7)], "alice", "dave")
+    world.block()
+    assert (world.free("bob", CASH), debts(world)) == (50_500, [])
+
+
+def test_scheduled_trades_do_not_pass_a_debtors_receipts_on() -> None:
+    world = founded()
+    owed(world, (DAVE, BOB, 40), asset=BOND)
+    retry(world)
+    for deliverer, receiver in [("alice", "dave")] + [("dave", "carol")] * 4:
+        sold(world, deliverer, receiver, 40, settle_day=TODAY + 1)
+    for day in (1, 2, 3):
+        run_to(world, at(TODAY + day, 23))
+    assert (world.free("bob", BOND), world.free("carol", BOND), debts(world)) == (1_040, 0, [])
+
+
+def test_released_units_are_collected_but_not_reserved() -> None:
+    """Settlement frees committed units for an instant, and must find them there."""
+    world = founded()
+    world.do(Lock(ALICE, CASH, 50_000, CAROL), "alice")
+    owed(world, (ALICE, DAVE, 500))
+    retry(world)
+    world.do([Release(ALICE, CASH, 300, CAROL), Lock(ALICE, CASH, 100, CAROL)], "alice", "carol")
+    world.block()
+    assert debts(world) == [(ALICE, DAVE, 300)]
+
+
+def test_the_debts_of_a_custodian_do_not_hold_up_its_customers_money() -> None:
+    world = founded()
+    pool = omnibus(world)
+    owed(world, (pool, CAROL, 100))
+    deposit = [Transfer(ALICE, pool, CASH, 60), Allocate(pool, b"", BOB, CASH, 60)]
+    withdrawal = [Allocate(pool, BOB, b"", CASH, 60), Transfer(pool, BOB, CASH, 60)]
+    world.do([*deposit, *withdrawal], "alice", "broker", "pool")
+
+
+def test_only_debtors_leave_the_bulk_path_and_only_until_their_last_debt_ends() -> None:
+    world = founded()
+    [in_cash], [in_bonds] = owed(world, (DAVE, BOB, 5)), owed(world, (DAVE, BOB, 5), asset=BOND)
+    assert in_bulk(world, Transfer(ALICE, BOB, CASH, 1), "alice")
+    world.do(WriteOffObligation(BOB, in_cash, CASH, 5), "bob")
+    assert is_indebted(world, DAVE)
+    world.do(WriteOffObligation(BOB, in_bonds, BOND, 5), "bob")
+    assert in_bulk(world, Transfer(ALICE, DAVE, CASH, 1), "alice")
+
+
+def test_reports_on_a_party_do_not_read_each_debt() -> None:
+    class Counted:
+        def __init__(self, world: World) -> None:
+            self.version, self.rows = world.version, 0
+
+        def get(self, table, key):
+            self.rows += table == Table.OBLIGATIONS
+            return self.version.get(table, key)
+
+        def scan(self, table, prefix=b"", after=None, limit=1_000):
+            page = self.version.scan(table, prefix, after, limit)
+            self.rows += len(page) * (table == Table.OBLIGATIONS)
+            return page
+
+    world = founded()
+    pool = omnibus(world)
+    owed(world, *[(DAVE, BOB, 2)] * 100, (CAROL, DAVE, 7), (pool, account("broker"), 9))
+    read = Reading(state := Counted(world), world.place, b"")
+    flows = {(flow.amount, flow.is_agreed) for flow in views.cash_flows(read, {DAVE})}
+    assert flows == {(-200, True), (7, False)}
+    assert list(views.cash_flows(read, {pool, account("broker")})) == []
+    assert [(line.creditor, str(line.overdue)) for line in exposures(read, party=CAROL)] == [("dave", "0.07")]
+    assert state.rows < 10

@@ -2,22 +2,27 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 import pytest
 
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, OpenAction
+from p2pledger.ledger.market.conditions import corporate_actions
+from p2pledger.ledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus, OpenAction
 from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.features.obligations import collection
 from p2pledger.ledger.market.features.settlement import market_claims
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.actions import ActionKind, WithdrawAction
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.responses.views import Income
 from p2pledger.reports.exposure import exposures
 from tests.ledger.market.market_world import BOND, CASH, SHARE, World, founded, in_bulk
 from tests.ledger.market.test_market_claims import claims, dividend, sold
-from tests.ledger.market.test_obligations import ALICE, BOB, CAROL, DAVE, debts, omnibus, retry
+from tests.ledger.market.test_obligations import ALICE, BOB, CAROL, DAVE, debts, omnibus, owed, retry
 from tests.ledger.market.test_servicing import ISSUER, announced, fund, gains, market, money_of, row_of, run_to, told
 from tests.ledger.market.trading import TODAY, at, settle
 
@@ -158,3 +163,71 @@ def test_the_last_buyer_of_a_chain_bears_the_default_of_the_issuer(run: int) -> 
     assert world.free("dave", BOND) == 100, trades
     assert gains(world, before) == {"alice": 4_500, "bob": 5_000, "dave": 500}
     assert owed_by_issuer(world) == {ALICE: 9_000, BOB: 10_000, DAVE: 1_000}
+
+
+@pytest.mark.parametrize("batch", [1, 32])
+def test_the_later_money_of_an_issuer_is_shared_pro_rata(batch: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Two coupons rank equally, and before a younger debt. A second payment on account waits for the next period."""
+    monkeypatch.setattr(collection, "_BATCH", batch)
+    world = founded(due_per_block=1)
+    world.do(Transfer(BOB, DAVE, BOND, 400), "bob")
+    announced(world)
+    announced(world, amount=500)
+    for day in (1, 31):
+        run_to(world, at(TODAY + day))
+    owed(world, (ISSUER, CAROL, 70))
+    total, before = sum(amount for _, creditor, amount in debts(world) if creditor != CAROL), money_of(world)
+    for _ in range(2):
+        world.do(Issue(CASH, ISSUER, total // 10), "icbc")
+        run_to(world, world.now_ms + 1_000)
+        assert gains(world, before) == {"alice": total // 20, "bob": total * 3 // 100, "dave": total // 50}
+    world.refuse("insufficient_free", Transfer(ISSUER, CAROL, CASH, 1), "issuer")
+    retry(world)
+    assert gains(world, before) == {"alice": total // 10, "bob": total * 3 // 50, "dave": total // 25}
+    world.do(Issue(CASH, ISSUER, total * 8 // 10 + 30), "icbc")
+    run_to(world, world.now_ms + 1_000)
+    assert debts(world) == [(ISSUER, CAROL, 40)]
+
+
+def test_money_that_arrives_between_two_batches_of_holders_waits_for_the_last() -> None:
+    world = founded(due_per_block=1)
+    action = announced(world)
+    for day in (1, 30):
+        run_to(world, at(TODAY + day))
+    world.wait_until(at(TODAY + 31))
+    assert len(debts(world)) == 1
+    world.do(Issue(CASH, ISSUER, 1_000), "icbc")
+    retry(world)
+    assert (row_of(world, action).paid, owed_by_issuer(world)) == (0, {ALICE: 14_500, BOB: 14_500})
+
+
+@pytest.mark.parametrize("first_rules", [4, 5])
+def test_closed_actions_leave_one_row_for_their_asset_and_still_bring_claims(first_rules: int) -> None:
+    world = market(rules_version=first_rules)
+    sold(world, "alice", "dave", 100, SHARE, settle_day=TODAY + 60)
+    actions = [dividend(world, amount=10, record_day=TODAY + day, payment_day=TODAY + day + 1) for day in range(3)]
+    for action in actions[:2]:
+        fund(world, action, 2_000)
+    world.do(WithdrawAction(actions[2].id), "issuer", "csdc")
+    for day in (4, 40):
+        run_to(world, at(TODAY + day))
+    world.rules_version = 5
+    for day in (41, 42, 60):
+        run_to(world, at(TODAY + day))
+    assert world.free("dave", CASH) == 200
+    kinds = Counter(key[0] for key, _ in world.version.scan(Table.CORPORATE_ACTIONS))
+    assert {kind for kind, count in kinds.items() if count > 1} == {ActionRow.kind, ActionOf.kind}
+
+
+@pytest.mark.parametrize("first_rules", [4, 5])
+def test_a_redemption_is_found_without_reading_the_history(first_rules: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    world = market(rules_version=first_rules)
+    fund(world, call := announced(world, kind=ActionKind.REDEMPTION))
+    for day in (1, 40):
+        run_to(world, at(TODAY + day))
+    assert corporate_actions.redemption_of(world.books, BOND) == call
+    world.rules_version = 5
+    for day in (41, 42):
+        run_to(world, at(TODAY + day))
+    monkeypatch.delattr(corporate_actions, "actions_of")
+    assert corporate_actions.redemption_of(world.books, BOND) == call

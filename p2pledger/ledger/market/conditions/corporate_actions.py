@@ -209,29 +209,22 @@ class MarketClaim(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
-class PastAction(PartRow):
-    """Index of closed actions that paid income, under the asset, the record date (4 bytes) and the action."""
-
-    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
-    kind: ClassVar[int] = 16
-
-
-@dataclass(frozen=True, slots=True)
-class PastDays(PartRow):
-    """Under an asset: the part of its ``ClaimDays`` that stems from closed actions."""
+class ClosedActions(PartRow):
+    """Under an asset: the part of its ``ClaimDays`` that stems from closed actions, and its closed redemption."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 17
 
     due_before: int = 0
     made_before: int = 0
+    redemption: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
 class Resumed(PartRow):
-    """A single row: the search for underfunded actions of earlier rules versions has begun, and read up to ``after``.
+    """A single row: the search through the actions of earlier rules versions has begun, and read up to ``after``.
 
-    Those actions have no scheduled task that would end their grace period.
+    Underfunded ones have no scheduled task that would end their grace period, and closed ones no ``ClosedActions``.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -262,14 +255,31 @@ def put_action(books: Books, identifier: bytes, row: ActionRow) -> None:
     books.put(ActionRow, ActionRow.key(identifier), row)
 
 
-def redemption_of(books: Books, asset: bytes) -> AnnounceAction | None:
-    """Return the terms on which a bond is being redeemed or was redeemed, or None."""
+def redeeming_action(books: Books, asset: bytes) -> ActionRow | None:
+    """Return the action by which a bond is being redeemed or was redeemed, or None."""
     row = books.asset(asset)
-    for identifier in actions_of(books, asset) if row is not None and row.flags & AssetFlag.MATURED else ():
-        action = require_action(books, identifier)
-        if action.terms.kind is ActionKind.REDEMPTION and action.status in (ActionStatus.PAYING, ActionStatus.PAID):
-            return action.terms
+    if row is None or not row.flags & AssetFlag.MATURED:
+        return None
+    closed = books.row(ClosedActions, ClosedActions.key(asset))
+    if closed is not None and closed.redemption:
+        return require_action(books, closed.redemption)
+    action = _redemption_among(books, open_actions_of(books, asset))
+    if action is None:  # Only in the blocks after an upgrade, until ``resume_actions`` has reached the bond.
+        action = _redemption_among(books, actions_of(books, asset))
+    return action if action is not None and action.status in (ActionStatus.PAYING, ActionStatus.PAID) else None
+
+
+def _redemption_among(books: Books, identifiers: list[bytes]) -> ActionRow | None:
+    for action in (require_action(books, each) for each in identifiers):
+        if action.terms.kind is ActionKind.REDEMPTION and action.status is not ActionStatus.WITHDRAWN:
+            return action
     return None
+
+
+def redemption_of(books: Books, asset: bytes) -> AnnounceAction | None:
+    """Return the terms of ``redeeming_action``."""
+    action = redeeming_action(books, asset)
+    return None if action is None else action.terms
 
 
 def payment_for(terms: AnnounceAction, units: int) -> int:
@@ -322,7 +332,7 @@ def end_record_days(books: Books, place: BlockContext) -> None:
     It does not wait its turn among the due work, for a transaction of the same block could be before it.
     """
     if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and books.row(Resumed, Resumed.key()) is None:
-        if any(books.rows(OpenAction)):
+        if any(books.rows(ActionOf)):
             books.put(Resumed, Resumed.key(), Resumed())
             schedule(books, place.time_ms + 1, DueKind.RESUME_ACTIONS, bytes(32))
     for key, _ in books.rows(RecordDay):
@@ -358,7 +368,7 @@ def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> b
 
 def set_claim_days(books: Books, asset: bytes) -> None:
     """Says anew for which trades of the asset ``brings_claim`` may be true: after one of its actions has changed."""
-    past = books.row(PastDays, PastDays.key(asset))
+    past = books.row(ClosedActions, ClosedActions.key(asset))
     days = ClaimDays() if past is None else ClaimDays(past.due_before, past.made_before)
     identifiers = open_actions_of(books, asset)
     for row in [require_action(books, identifier) for identifier in identifiers]:
@@ -372,22 +382,22 @@ def set_claim_days(books: Books, asset: bytes) -> None:
             days = replace(days, made_before=max(days.made_before, terms.first_ex_day))
         else:
             days = replace(days, made_from=min(days.made_from, terms.first_ex_day))
-    has_claims = bool(identifiers) or past is not None
+    has_claims = bool(identifiers) or days != ClaimDays()
     books.put(ClaimDays, ClaimDays.key(asset), days if has_claims else None)
     set_asset_flag(books, asset, AssetFlag.CLAIMS, has_claims)
 
 
-def keep_for_claims(books: Books, identifier: bytes, terms: AnnounceAction) -> None:
-    """Index a paid action that closes, for the market claims of trades that settle later."""
+def note_closed(books: Books, terms: AnnounceAction) -> None:
+    """Add a paid action to its asset's ``ClosedActions``, for later settlements and remaining debts."""
+    key = ClosedActions.key(terms.asset)
+    row = books.row(ClosedActions, key) or ClosedActions()
     if terms.kind is ActionKind.REDEMPTION:
-        return
-    past = books.row(PastDays, PastDays.key(terms.asset)) or PastDays()
-    if terms.kind is ActionKind.DIVIDEND:
-        past = replace(past, made_before=max(past.made_before, terms.first_ex_day))
+        row = replace(row, redemption=terms.id)
+    elif terms.kind is ActionKind.DIVIDEND:
+        row = replace(row, made_before=max(row.made_before, terms.first_ex_day))
     else:
-        past = replace(past, due_before=max(past.due_before, terms.record_day + 1))
-    books.put(PastDays, PastDays.key(terms.asset), past)
-    books.put(PastAction, PastAction.key(terms.asset, terms.record_day.to_bytes(4, "big"), identifier), PastAction())
+        row = replace(row, due_before=max(row.due_before, terms.record_day + 1))
+    books.put(ClosedActions, key, row)
 
 
 def write_down(

@@ -44,6 +44,8 @@ class Reading:
         self.version, self.place, self.reader = version, place, reader
         self.scope = scope or Reader(version, reader)
         self.books = Books(version)
+        self.subjects: frozenset[bytes] = frozenset()
+        """The accounts to which an exposure report is limited, if it is. A feature may skip the rows of all others."""
         self._decimals: dict[bytes, int] = {}
         self._queue: list[bytes] | None = None
 

@@ -52,6 +52,22 @@ def test_a_shortfall_is_collected_in_parts() -> None:
     world.do(LeaveMarket(BOB, NET), "bob", "sse")
 
 
+def test_an_upgrade_keeps_a_loss_of_version_4_on_record_and_debits_nobody() -> None:
+    """The parties may have settled it since, which version 4 could not record."""
+    world = house(bob={CASH: 100})
+    world.rules_version = 4
+    join(world, "alice")
+    join(world, "bob", cover={CASH: 100})
+    publish(world, BOND, "1")
+    trade(world, "alice", "bob", 10, 1_500)
+    world.do(DeclareDefault(BOB, NET), "sse")
+    run(world, 0)
+    world.rules_version = 5
+    world.do(Issue(CASH, BOB, 9_000), "icbc")
+    run(world, at(TODAY + 2, 1))
+    assert (losses(world, "bob"), world.free("bob", CASH)) == ({ALICE: (500, 100, 400)}, 9_000)
+
+
 def test_a_write_off_stays_a_loss_and_is_not_claimed_again_at_a_default() -> None:
     world = short_of_cover()
     [(key, _)] = world.books.rows(Obligation)

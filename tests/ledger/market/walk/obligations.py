@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import actions_of, payable, require_action
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, collection_id, owe
+from p2pledger.ledger.market.conditions.debts import collection_id
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, owe
 from p2pledger.ledger.market.holdings.due import DueItem
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Transfer
@@ -24,10 +25,14 @@ if TYPE_CHECKING:
 
 
 def with_debts(version: core.Version, place: BlockContext) -> core.Version:
-    """Mutual debts in a money that the debtors lack. Few walks would get two such debts to set off by chance."""
+    """Mutual debts in a money that the debtors lack. Few walks would get two such debts to set off by chance.
+
+    A debtor leaves the bulk path, so these debtors are parties that do not trade.
+    """
+    parties = map(account, ("ccdc", "court", "operator", "regulator"))
     with version.branch() as branch:
         books = Books(branch)
-        for number, (debtor, creditor) in enumerate(permutations(map(account, ("alice", "bob", "carol", "dave")), 2)):
+        for number, (debtor, creditor) in enumerate(permutations(parties, 2)):
             owe(books, place, debtor, creditor, BASE_CASH, 900 + number, DebtCause.CONTRACT, bytes(32))
         books.post(branch)
         return branch.commit()

@@ -56,8 +56,8 @@ def test_a_fault_is_found_only_without_its_fix(monkeypatch, gate, business, dist
 
 def test_a_debt_that_falls_without_a_payment_is_found(monkeypatch):
     walker = Walker.on("pos", SeededDice.of(0), Tally(), is_fast=True)
-    funding = Transfer(account("auditor"), account("alice"), BASE_CASH, 50)  # She begins with debts in this money.
+    funding = Transfer(account("auditor"), account("ccdc"), BASE_CASH, 50)  # It begins with debts in this money.
     walker.send([walker.room.transaction([funding])], walker.room.now_ms)
     monkeypatch.setattr(collection, "move", lambda *_: None)
-    with pytest.raises(AssertionError, match="the debts of alice to bob fell by 50, and 0 was paid"):
+    with pytest.raises(AssertionError, match="the debts of ccdc to court fell by 50, and 0 was paid"):
         walker.send([], walker.room.now_ms + DAY_MS)

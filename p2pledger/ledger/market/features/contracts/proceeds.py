@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, actions_of, payable, require_action
+from p2pledger.ledger.market.conditions.corporate_actions import payable, redeeming_action
 from p2pledger.ledger.market.features.contracts.rows import (
     ContractRow,
 )
@@ -14,7 +14,6 @@ from p2pledger.ledger.market.features.obligations.income import assign_unpaid
 from p2pledger.ledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.ledger.rule import BlockContext, require_asset
 from p2pledger.ledger.tables import AssetFlag
-from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.buckets import Bucket
 
 
@@ -24,7 +23,7 @@ def with_proceeds(
     """Replace the units of redeemed bonds that the deliverer no longer has with their redemption money.
 
     ``amounts`` are signed as in ``ContractRow.owed_to_by``. If the issuer paid only a part, the deliverer's claim for
-    the rest is assigned to the other side. Also return the number of corporate actions read, and whether a claim was
+    the rest is assigned to the other side. Also return the number of redemptions applied, and whether a claim was
     assigned: the caller undoes that unless the contract settles or ends.
     """
     found, count, is_assigned = Counter(amounts), 0, False
@@ -34,15 +33,14 @@ def with_proceeds(
         sign, payer = (1, row.terms.other) if amount > 0 else (-1, row.terms.by)
         held = books.holding(asset, payer).free + amount_in(books, asset, payer, Spot(Bucket.PLEDGED, row.terms.id))
         missing = abs(amount) - held
-        for identifier in actions_of(books, asset) if missing > 0 else ():
-            action, count = require_action(books, identifier), count + 1
-            terms = action.terms
-            if terms.kind is ActionKind.REDEMPTION and action.status in (ActionStatus.PAYING, ActionStatus.PAID):
-                found[asset] -= sign * missing
-                proceeds = payable(terms, missing)
-                assigned = assign_unpaid(books, place, action, payer, row.other(payer), proceeds)
-                found[terms.money] += sign * (proceeds - assigned)
-                is_assigned |= assigned > 0
+        action = redeeming_action(books, asset) if missing > 0 else None
+        if action is not None:
+            count += 1
+            found[asset] -= sign * missing
+            proceeds = payable(action.terms, missing)
+            assigned = assign_unpaid(books, place, action, payer, row.other(payer), proceeds)
+            found[action.terms.money] += sign * (proceeds - assigned)
+            is_assigned |= assigned > 0
     return found, count, is_assigned
 
 

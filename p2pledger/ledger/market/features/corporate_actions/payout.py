@@ -14,7 +14,7 @@ from __future__ import annotations
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.ledger.market.conditions.omnibus import credit_customer
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe, wake
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
@@ -39,5 +39,4 @@ def pay_out(
     move(books, place, Movement(terms.money, terms.by, spot, account, FREE_SPOT, payment, Cause.SETTLEMENT, 0))
     if customer:
         credit_customer(books, account, terms.money, customer, payment)
-    wake(books, place, account, terms.money)
     return replace(row, paid=row.paid + payment)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain
 
 from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, Entitled, payable
 from p2pledger.ledger.market.feature import (
@@ -16,7 +17,7 @@ from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.ledger.tables import Holding
-from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
 
@@ -54,18 +55,22 @@ def exposure(read: Reading) -> Iterator[Receivable]:
         if row.status is not ActionStatus.RECORDED or not row.missing or row.pay_ms > read.place.time_ms:
             continue
         terms = row.terms
-        if terms.kind is ActionKind.REDEMPTION:
-            holders = ((key[16:], each.total) for key, each in read.books.rows(Holding, terms.asset))
-        else:
-            entitled = read.books.rows(Entitled, Entitled.prefix(identifier))
-            holders = ((key[33:65], each.units) for key, each in entitled if not each.customer)
-        for account, units in holders:
+        wanted = sorted(read.subjects) if read.subjects and terms.by not in read.subjects else [b""]
+        for account, units in chain.from_iterable(_holders(read, identifier, terms, each) for each in wanted):
             if read.scope.may_read_any((account, terms.by)):
                 amount = payable(terms, units)
                 yield Receivable(account, terms.by, terms.money, "overdue", amount)
                 yield Receivable(
                     account, terms.by, terms.money, "secured", min(amount, amount * row.paid_in // row.due)
                 )
+
+
+def _holders(read: Reading, identifier: bytes, terms: AnnounceAction, account: bytes) -> Iterator[tuple[bytes, int]]:
+    """Yield the entitled units of one account, or of all if ``account`` is empty."""
+    if terms.kind is ActionKind.REDEMPTION:
+        return ((key[16:], each.total) for key, each in read.books.rows(Holding, terms.asset + account))
+    entitled = read.books.rows(Entitled, Entitled.prefix(identifier, account))
+    return ((key[33:65], each.units) for key, each in entitled if not each.customer)
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:

@@ -38,7 +38,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     RecordDay,
     Resumed,
     holders_behind,
-    keep_for_claims,
+    note_closed,
     open_actions_of,
     part_for,
     payable,
@@ -48,6 +48,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     set_claim_days,
     write_down,
 )
+from p2pledger.ledger.market.conditions.debts import reserved_for_debts
 from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import same_party
@@ -417,13 +418,16 @@ def _add_up(books: Books, place: BlockContext, identifier: bytes, row: ActionRow
 
 
 def resume_actions(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: gives a task to the next underfunded actions of earlier rules versions. It runs once."""
+    """Scheduled task: takes over the next underfunded or closed actions of earlier rules versions. It runs once."""
     progress, piece = books.row(Resumed, Resumed.key()) or Resumed(), _piece(place)
-    keys = [key for key, _ in islice(books.rows(OpenAction, after=progress.after or None), piece)]
+    keys = [key for key, _ in islice(books.rows(ActionOf, after=progress.after or None), piece)]
     for key in keys:
         row = require_action(books, key[17:49])
         if row.status is ActionStatus.RECORDED and row.missing and not row.is_drawn:
             schedule(books, row.pay_ms + GRACE_MS, DueKind.PAY_HOLDERS, key[17:49])
+        elif row.status is ActionStatus.PAID and books.row(OpenAction, OpenAction.key(key[1:49])) is None:
+            note_closed(books, row.terms)
+            set_claim_days(books, row.terms.asset)
     books.put(Resumed, Resumed.key(), Resumed(keys[-1] if len(keys) == piece else b""))
     if len(keys) == piece:
         schedule(books, place.time_ms, DueKind.RESUME_ACTIONS, reference)
@@ -453,7 +457,7 @@ def _forget_holders(books: Books, place: BlockContext, identifier: bytes, row: A
         schedule(books, place.time_ms, DueKind.PAY_HOLDERS, identifier)
     else:
         if place.has(Gate.CLAIMS_NEVER_LAPSE):
-            keep_for_claims(books, identifier, row.terms)
+            note_closed(books, row.terms)
         _close(books, identifier, row.terms.asset)
     return len(next_ones)
 
@@ -489,12 +493,12 @@ def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: Action
 
 
 def _draw_available(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> None:
-    """Pay in the issuer's free money, so that all holders share it. As debts are collected, the first would get all."""
+    """Pay in the issuer's free money, except that which its older debts reserve, so that all holders share it."""
+    issuer, money = row.terms.by, row.terms.money
+    free = max(0, disposable(books, place, money, issuer) - reserved_for_debts(books, issuer, money))
     mark = books.mark()
     try:
-        _pay_in(
-            books, place, identifier, row, min(row.missing, disposable(books, place, row.terms.money, row.terms.by)), 0
-        )
+        _pay_in(books, place, identifier, row, min(row.missing, free), 0)
     except Refused:  # There is none, or a guard stops it.
         books.back_to(mark)
 

@@ -16,6 +16,7 @@ from typing import Annotated, ClassVar, Final, TypeVar
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.conditions.debts import reserved_for_debts
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.markets import MarketRow, has_defaulted
 from p2pledger.ledger.market.conditions.money import holds_locked_trades
@@ -208,7 +209,7 @@ def effect_of(legs: Sequence[LegRow]) -> dict[bytes, int]:
 
 
 def available(books: Books, place: BlockContext, position: bytes, cause: Cause = Cause.OWNER) -> int:
-    """What a position can pay in: its free units, without those of customers and those that orders hold."""
+    """What a position can pay in: its free units, less those of customers, orders and creditors."""
     asset, account = position[:16], position[16:]
     free, flags = books.holding(asset, account).free, require_asset(books, asset).flags
     if not free or (flags & STOPPED and cause is Cause.OWNER):
@@ -216,6 +217,8 @@ def available(books: Books, place: BlockContext, position: bytes, cause: Cause =
     if flags or require_account(books, account).flags:
         held = sum(each.amount for each in holds_on(books, place, asset, account, FREE_SPOT) if each.stay)
         free -= max(held, allocated(books, account, asset))
+        if cause is Cause.OWNER:
+            free = max(min(free, 0), free - reserved_for_debts(books, account, asset))
     return free
 
 

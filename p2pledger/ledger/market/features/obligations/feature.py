@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger.ledger.market.conditions.debts import Collection, Payable
 from p2pledger.ledger.market.feature import Feature, NotApplicable, View
 from p2pledger.ledger.market.features.obligations import views
 from p2pledger.ledger.market.features.obligations.collection import collect_debts
 from p2pledger.ledger.market.features.obligations.invariants import check_obligations
-from p2pledger.ledger.market.features.obligations.rows import Collection, Obligation, OwedBy, OwedTo
+from p2pledger.ledger.market.features.obligations.rows import Claimable, Obligation, OwedBy, OwedTo
 from p2pledger.ledger.market.features.obligations.rules import RULES
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
@@ -17,7 +18,7 @@ from p2pledger.primitives.schema.fields import Account, Blob
 
 OBLIGATIONS: Final = Feature(
     name="obligations",
-    rows=(Obligation, OwedBy, OwedTo, Collection),
+    rows=(Obligation, OwedBy, OwedTo, Collection, Payable, Claimable),
     rules=RULES,
     scheduled_tasks={DueKind.COLLECT_DEBTS: collect_debts},
     views=(View("obligations", views.obligations, (Account("party"), Blob("after", 0, PART_KEY_WIDTH)), Tells.OWN),),

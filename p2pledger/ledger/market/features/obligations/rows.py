@@ -1,13 +1,14 @@
 """The rows of obligations, and the two functions that change them: ``owe`` and ``reduce``.
 
 An obligation has a row under its identifier and an index row for each side. The obligations of one debtor in one asset
-form a queue, oldest first, with one ``Collection`` row and one scheduled task (``collection.py``).
+form a queue, oldest first, with one ``Collection`` row and one scheduled task (``collection.py``). ``Payable`` and
+``Claimable`` hold each account's sums, so that the debt guard and the cash ladder need not read the obligations.
 """
 
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import ClassVar, Final
+from typing import ClassVar
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import (
@@ -16,17 +17,17 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     redemption_of,
     require_action,
 )
+from p2pledger.ledger.market.conditions.debts import DOMAIN, Collection, Payable, collect_at, collection_id, reserve
+from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.ledger.market.holdings.flags import set_account_flag
 from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.ledger.tables import AccountFlag, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX, big_bytes
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import object_id
-
-_DOMAIN: Final = 132
-"""Separates these identifiers from those of other objects: the code of an operation that creates none."""
 
 
 class DebtCause(IntEnum):
@@ -49,6 +50,7 @@ class Obligation(PartRow):
     account. ``number`` is its position in the debtor's queue. ``owed`` is the big-endian amount, which may exceed 64
     bits. Income on the owed units has been claimed for all record dates up to ``noted_ms``. A debt with the cause
     COLLATERAL is the return of units that secure the creditor's own debts in the assets ``secures`` (``is_retained``).
+    ``is_internal``: both accounts belonged to one party when the debt arose.
     """
 
     table: ClassVar[Table] = Table.OBLIGATIONS
@@ -65,6 +67,12 @@ class Obligation(PartRow):
     owed: bytes
     noted_ms: int = 0
     secures: tuple[bytes, ...] = ()
+    is_internal: bool = False
+
+    @property
+    def is_summed(self) -> bool:
+        """Whether it counts in ``Payable`` and ``Claimable``."""
+        return not self.secures and not self.is_internal
 
     @property
     def amount(self) -> int:
@@ -95,32 +103,18 @@ class OwedTo(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
-class Collection(PartRow):
-    """The queue of one debtor in one asset, under ``collection_id``. It exists while the queue has an obligation.
-
-    ``due_ms`` is the time of its task. ``rounds`` counts the passes over the queue since it was last woken, and
-    ``after`` is the last key that an unfinished pass has read.
-    """
+class Claimable(PartRow):
+    """Under a creditor and an asset: the sum of its due claims on other parties (big-endian)."""
 
     table: ClassVar[Table] = Table.OBLIGATIONS
-    kind: ClassVar[int] = 4
+    kind: ClassVar[int] = 6
 
-    debtor: bytes
-    asset: bytes
-    count: int = 0
-    next_number: int = 0
-    due_ms: int = 0
-    rounds: int = 0
-    after: bytes = b""
+    total: bytes = b""
 
 
 def obligation_id(debtor: bytes, creditor: bytes, asset: bytes, cause: DebtCause, reference: bytes) -> bytes:
     """Return the identifier under which ``owe`` records a debt that is not for a customer."""
-    return object_id(_DOMAIN, debtor, b"".join((creditor, asset, bytes((cause,)), reference)))
-
-
-def collection_id(debtor: bytes, asset: bytes) -> bytes:
-    return object_id(_DOMAIN, debtor, asset)
+    return object_id(DOMAIN, debtor, b"".join((creditor, asset, bytes((cause,)), reference)))
 
 
 def obligation(books: Books, identifier: bytes) -> Obligation | None:
@@ -133,6 +127,13 @@ def listed(books: Books, identifier: bytes) -> Obligation:
     row = obligation(books, identifier)
     assert row is not None, "the state is broken: an index lists no obligation"
     return row
+
+
+def queue_of(books: Books, debtor: bytes, asset: bytes) -> Collection:
+    """Return the queue of an open obligation."""
+    queue = books.row(Collection, Collection.key(collection_id(debtor, asset)))
+    assert queue is not None, "the state is broken: an obligation without its queue"
+    return queue
 
 
 def is_retained(books: Books, row: Obligation) -> bool:
@@ -168,19 +169,20 @@ def owe(
     queue = books.row(Collection, key) or Collection(debtor, asset)
     identifier = obligation_id(debtor, creditor, asset, cause, reference)
     if customer:  # The debtor sees the identifier, and must not be able to test it against a list of customers.
-        identifier = object_id(_DOMAIN, identifier, place.height.to_bytes(8, "big") + big_bytes(queue.next_number))
+        identifier = object_id(DOMAIN, identifier, place.height.to_bytes(8, "big") + big_bytes(queue.next_number))
     row = obligation(books, identifier)
     if row is None:
         books.put(Collection, key, replace(queue, count=queue.count + 1, next_number=queue.next_number + 1))
-        row = Obligation(
-            debtor, creditor, asset, cause, reference, customer, place.time_ms, queue.next_number, b"", secures=secures
-        )
+        row = Obligation(debtor, creditor, asset, cause, reference, customer, place.time_ms, queue.next_number, b"")
+        row = replace(row, secures=secures, is_internal=not customer and same_party(books, debtor, creditor))
         books.put(OwedBy, row.queue_key, OwedBy(identifier))
         books.put(OwedTo, OwedTo.key(creditor, asset, identifier), OwedTo())
     else:
         row = claim_income(books, place, identifier, row)
-    _set_amount(books, identifier, row, row.amount + amount)
-    wake(books, place, debtor, asset)
+    _change_amount(books, identifier, row, amount)
+    reserve(books, place, debtor, asset)
+    # Unlike ``wake``, this moves the task behind the next batch of a corporate action, whose holders rank equally.
+    collect_at(books, collection_id(debtor, asset), replace(queue_of(books, debtor, asset), rounds=0), place.time_ms)
 
 
 def claim_income(books: Books, place: BlockContext, identifier: bytes, row: Obligation) -> Obligation:
@@ -202,34 +204,49 @@ def claim_income(books: Books, place: BlockContext, identifier: bytes, row: Obli
 
 def reduce(books: Books, identifier: bytes, row: Obligation, amount: int) -> None:
     """Take an amount off an obligation, and delete its rows if nothing remains."""
+    _change_amount(books, identifier, row, -min(amount, row.amount))
     if amount < row.amount:
-        _set_amount(books, identifier, row, row.amount - amount)
         return
     books.put(Obligation, Obligation.key(identifier), None)
     books.put(OwedBy, row.queue_key, None)
     books.put(OwedTo, OwedTo.key(row.creditor, row.asset, identifier), None)
-    reference = collection_id(row.debtor, row.asset)
-    queue = books.row(Collection, Collection.key(reference))
-    assert queue is not None, "the state is broken: an obligation without its queue"
+    reference, queue = collection_id(row.debtor, row.asset), queue_of(books, row.debtor, row.asset)
     books.put(Collection, Collection.key(reference), replace(queue, count=queue.count - 1) if queue.count > 1 else None)
     if queue.count == 1:
         unschedule(books, queue.due_ms, DueKind.COLLECT_DEBTS, reference)
 
 
-def wake(books: Books, place: BlockContext, debtor: bytes, asset: bytes) -> None:
-    """Have an account's debts in an asset collected now, if it has any. Call it after paying the account."""
-    reference = collection_id(debtor, asset)
-    queue = books.row(Collection, Collection.key(reference))
-    if queue is not None:
-        collect_at(books, reference, replace(queue, rounds=0), place.time_ms)
+def end_retention(books: Books, identifier: bytes, row: Obligation) -> Obligation:
+    """Make retained collateral an ordinary debt, and return it. Call this once ``is_retained`` is false."""
+    if row.secures:
+        row = replace(row, secures=())
+        books.put(Obligation, Obligation.key(identifier), row)
+        _add_to_sums(books, row, row.amount)
+    return row
 
 
-def collect_at(books: Books, reference: bytes, queue: Collection, time_ms: int) -> None:
-    """Store a queue, and move its task to this time."""
-    unschedule(books, queue.due_ms, DueKind.COLLECT_DEBTS, reference)
-    books.put(Collection, Collection.key(reference), replace(queue, due_ms=time_ms))
-    schedule(books, time_ms, DueKind.COLLECT_DEBTS, reference)
+def _change_amount(books: Books, identifier: bytes, row: Obligation, change: int) -> None:
+    books.put(Obligation, Obligation.key(identifier), replace(row, owed=big_bytes(row.amount + change)))
+    _add_to_sums(books, row, change)
 
 
-def _set_amount(books: Books, identifier: bytes, row: Obligation, amount: int) -> None:
-    books.put(Obligation, Obligation.key(identifier), replace(row, owed=big_bytes(amount)))
+def _add_to_sums(books: Books, row: Obligation, change: int) -> None:
+    def changed(total: bytes) -> bytes:
+        return big_bytes(int.from_bytes(total, "big") + change)
+
+    if row.cause is DebtCause.INCOME:
+        queue = queue_of(books, row.debtor, row.asset)
+        key = Collection.key(collection_id(row.debtor, row.asset))
+        books.put(Collection, key, replace(queue, income=changed(queue.income)))
+    if not row.is_summed:
+        return
+    key = Claimable.key(row.creditor, row.asset)
+    total = changed((books.row(Claimable, key) or Claimable()).total)
+    books.put(Claimable, key, Claimable(total) if total else None)
+    key = Payable.key(row.debtor, row.asset)
+    debts = books.row(Payable, key) or Payable()
+    total = changed(debts.total)
+    books.put(Payable, key, replace(debts, total=total) if total else None)
+    if not total or not debts.total:
+        is_indebted = any(books.rows(Payable, Payable.prefix(row.debtor)))
+        set_account_flag(books, row.debtor, AccountFlag.INDEBTED, is_indebted)

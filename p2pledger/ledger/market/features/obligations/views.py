@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.feature import CashFlow, Receivable, direction
-from p2pledger.ledger.market.features.obligations.rows import Obligation, OwedBy, OwedTo, is_retained, listed
+from p2pledger.ledger.market.conditions.debts import Payable
+from p2pledger.ledger.market.feature import CashFlow, Receivable
+from p2pledger.ledger.market.features.obligations.rows import Claimable, Obligation, OwedBy, OwedTo, is_retained, listed
 from p2pledger.ledger.market.reading.access import PAGE, Reading, optional
 from p2pledger.ledger.tables import PART_KEY_WIDTH
 from p2pledger.primitives.codec import Fields
@@ -81,16 +82,20 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 def exposure(read: Reading) -> Iterator[Receivable]:
     """Yield each obligation as overdue, except retained collateral, if the reader may read either of its accounts."""
-    for _, row in read.books.rows(Obligation):
-        if read.scope.may_read_any((row.debtor, row.creditor)) and not is_retained(read.books, row):
+    books, subjects = read.books, read.subjects
+    rows: Iterable[Obligation] = (row for _, row in books.rows(Obligation))
+    if subjects:
+        claims = (row for _, _, row in owed_to(books, subjects) if row.debtor not in subjects)
+        rows = chain((row for _, _, row in owed_by(books, subjects)), claims)
+    for row in rows:
+        if read.scope.may_read_any((row.debtor, row.creditor)) and not is_retained(books, row):
             yield Receivable(row.creditor, row.debtor, row.asset, "overdue", row.amount)
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield debts as due today. An overdue claim is listed, but its payment is not counted on."""
-    for entries in (owed_by, owed_to):
-        for _, _, row in entries(read.books, accounts):
-            if is_retained(read.books, row):
-                continue
-            sign = direction(accounts, row.creditor, row.debtor)
-            yield CashFlow(row.asset, 0, sign * row.amount, "obligation", is_agreed=sign < 0)
+    """Yield each account's sums as due today. Overdue claims are listed, but their payment is not counted on."""
+    for account in sorted(accounts):
+        for key, debts in read.books.rows(Payable, Payable.prefix(account)):
+            yield CashFlow(key[33:49], 0, -int.from_bytes(debts.total, "big"), "obligation")
+        for key, claims in read.books.rows(Claimable, Claimable.prefix(account)):
+            yield CashFlow(key[33:49], 0, int.from_bytes(claims.total, "big"), "obligation", is_agreed=False)

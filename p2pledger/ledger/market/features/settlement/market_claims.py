@@ -22,12 +22,12 @@ from typing import ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.corporate_actions import (
+    ActionOf,
     ActionRow,
     ActionStatus,
+    ClosedActions,
     Entitled,
     MarketClaim,
-    PastAction,
-    PastDays,
     brings_claim,
     open_actions_of,
     payable,
@@ -59,7 +59,7 @@ _BATCH: Final = 64
 class LateLeg(PartRow):
     """Under a settled instruction and a leg's number (4 bytes): a leg whose claims on closed actions are being noted.
 
-    Their number has no limit, so a task reads them in batches. ``after`` is its position among the ``PastAction`` rows.
+    Their number has no limit, so a task reads them in batches. ``after`` is its position among the ``ActionOf`` rows.
     ``noted`` lists the actions that were open at settlement, and may have closed since.
     """
 
@@ -74,7 +74,7 @@ class LateLeg(PartRow):
     settle_day: int
     settled_ms: int
     noted: tuple[bytes, ...]
-    after: bytes
+    after: bytes = b""
 
 
 def note_claims(
@@ -85,11 +85,10 @@ def note_claims(
         if not require_asset(books, leg.asset).flags & AssetFlag.CLAIMS:
             continue
         identifiers = open_actions_of(books, leg.asset)
-        past = books.row(PastDays, PastDays.key(leg.asset))
+        past = books.row(ClosedActions, ClosedActions.key(leg.asset))
         if past is not None and (row.settle_day < past.due_before or row.trade_day < past.made_before):
-            start = PastAction.key(leg.asset, row.trade_day.to_bytes(4, "big"))
             days = row.trade_day, row.settle_day
-            late = LateLeg(leg.giver, leg.taker, leg.amount, leg.asset, *days, place.time_ms, tuple(identifiers), start)
+            late = LateLeg(leg.giver, leg.taker, leg.amount, leg.asset, *days, place.time_ms, tuple(identifiers))
             books.put(LateLeg, LateLeg.key(instruction, index.to_bytes(4, "big")), late)
             schedule(books, place.time_ms, DueKind.PAY_CLAIMS, instruction)
         for identifier in identifiers:
@@ -133,10 +132,12 @@ def pay_claims(books: Books, place: BlockContext, reference: bytes) -> int:
 def _note_past_claims(books: Books, place: BlockContext, instruction: bytes) -> int:
     """Note the claims of one late leg on a batch of closed actions. Return the number of actions read."""
     for key, leg in islice(books.rows(LateLeg, LateLeg.prefix(instruction)), 1):
-        batch = [each for each, _ in islice(books.rows(PastAction, PastAction.prefix(leg.asset), leg.after), _BATCH)]
-        for identifier in (each[21:53] for each in batch):
+        actions = books.rows(ActionOf, ActionOf.prefix(leg.asset), leg.after or None)
+        batch = [each for each, _ in islice(actions, _BATCH)]
+        for identifier in (each[17:49] for each in batch):
             action = require_action(books, identifier)
-            if identifier not in leg.noted and brings_claim(action, leg.trade_day, leg.settle_day, leg.settled_ms):
+            is_closed = action.status is ActionStatus.PAID and identifier not in leg.noted
+            if is_closed and brings_claim(action, leg.trade_day, leg.settle_day, leg.settled_ms):
                 claim = MarketClaim(leg.deliverer, leg.receiver, leg.units)
                 books.put(MarketClaim, MarketClaim.key(key[1:37], identifier), claim)
         books.put(LateLeg, key, replace(leg, after=batch[-1]) if len(batch) == _BATCH else None)

@@ -81,7 +81,7 @@ from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset, shortened
-from p2pledger.ledger.tables import Table
+from p2pledger.ledger.tables import AssetFlag, Table
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -163,6 +163,8 @@ def _judged(books: Books, place: BlockContext, row: InstructionRow, legs: Sequen
     for (giver, asset), amount in given.items():
         if giver not in makers:
             permissions.require(books, place, giver, Affirm.code, asset=asset, amount=amount)
+    if place.has(Gate.CLAIMS_NEVER_LAPSE):  # The flag may stay for good, and no guard has it.
+        flags &= ~AssetFlag.CLAIMS.value
     return flags != 0
 
 

@@ -72,7 +72,8 @@ def is_quarantined(books: Books, asset: bytes) -> bool:
 def may_lack(books: Books, who: bytes, asset: bytes, amount: int) -> bool:
     """Return whether an account lacks free units, or they may not be its own to spend."""
     is_restricted = books.account(who).flags & (AccountFlag.ORDERED | AccountFlag.OMNIBUS)
-    return bool(is_restricted) or books.holding(asset, who).free < amount
+    debts = sum(row.amount for _, row in books.rows(Obligation) if (row.debtor, row.asset) == (who, asset))
+    return bool(is_restricted) or books.holding(asset, who).free < amount + debts
 
 
 def redemption(books: Books, asset: bytes) -> AnnounceAction | None:
