@@ -74,11 +74,8 @@ class Shelf:
 
     def catch_up(self, within_s: float) -> None:
         """Wait until the index has every block that is final now, or until the time is over."""
-        until_s = time.monotonic() + within_s
         with suppress(StorageFailed), self.past() as past:
-            final = past.finals.newest()
-            while past.index.height < final and time.monotonic() < until_s:
-                time.sleep(0.05)
+            past.catch_up(within_s)
 
     def look(self, past: Past, height: int, token: Token | None, *, is_for_all: bool = False) -> Look:
         """For who has shown a token, or for a stranger. InvalidInput ``late_token`` or ``no_member``."""

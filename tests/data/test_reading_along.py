@@ -13,6 +13,7 @@ from p2pledger.server.index.past import NotKept, Past
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.index import Index, remove_index
 from p2pledger.storage.index_reader import IndexReader
+from tests.cli.commands import Command
 from tests.data.markets import node_of
 
 
@@ -57,3 +58,15 @@ def test_pages_hold_the_same_rows_however_often_each_was_changed(tmp_path: Path)
             ever = [(key, at, row) for at in range(1_200) for _, key, row in changes(at)]
             expected = {key: [version[1:] for version in ever if version[0] == key] for key in keys}
             assert index.versions(Table.HOLDINGS, keys) == expected
+
+
+def test_an_export_waits_for_a_node_to_create_its_index(
+    p2pledger: Command, market: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    directory = shutil.copytree(market, tmp_path / "cluster")
+    index = node_of(directory) / "index"
+    away = index.rename(tmp_path / "away")
+    monkeypatch.setattr("time.sleep", lambda _: away.rename(index))  # It appears during the first pause.
+    done = p2pledger("export", "register", "--format", "csv", "--out", tmp_path / "out", "-d", directory, "--json")
+    assert done.code == 0, done.talk
+    assert "broker-1" in Path(done.values["files"][0]["file"]).read_text("utf-8")

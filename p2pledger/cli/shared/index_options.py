@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import sys
-import time
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -49,8 +48,8 @@ MemoryOption = Annotated[
 ]
 
 _CATCH_UP: Final = "Let its node run, and ask again"
-_PATIENCE_S: Final = 5.0
-"""For the index to reach the node's newest block: whoever has just traded expects to see the trade."""
+_PATIENCE_S: Final = 10.0
+"""For an index that is starting, or behind its node: whoever has just traded expects to see the trade."""
 
 
 @contextmanager
@@ -76,10 +75,8 @@ def selected(
     load_genesis(directory)  # It says best that there is no cluster.
     folder = folder_of(directory, node)
     key = Consortium.load(directory).keypair(reader).public_key if reader else b""
-    with closing(Past.beside(folder)) as past:
-        final, until_s = past.finals.newest(), time.monotonic() + _PATIENCE_S
-        while past.index.height < final and time.monotonic() < until_s:
-            time.sleep(0.05)
+    with closing(Past.wait_beside(folder, _PATIENCE_S)) as past:
+        final = past.catch_up(_PATIENCE_S)
         newest = past.index.height
         if newest < final:
             behind = f"the index has reached height {newest} of {final}"

@@ -6,7 +6,6 @@ import io
 import json
 import re
 import sys
-import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, fields, is_dataclass
@@ -62,15 +61,14 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
     from p2pledger.cluster.consortium import Consortium, load_genesis
     from p2pledger.reports.period import period_of, reading_at
     from p2pledger.server.config import load_keypair
+    from p2pledger.server.index.past import Past
     from p2pledger.web.launcher import folder_of
 
     load_genesis(directory)  # Its error says that there is no cluster.
     folder = folder_of(directory, node)
     keypair = Consortium.load(directory).keypair(member) if member else load_keypair(folder)
-    with closing(_past_of(folder)) as past:
-        final, until_s = past.finals.newest(), time.monotonic() + _PATIENCE_S
-        while past.index.height < final and time.monotonic() < until_s:
-            time.sleep(0.02)
+    with closing(Past.wait_beside(folder, _PATIENCE_S)) as past:
+        final = past.catch_up(_PATIENCE_S)
         reached = past.index.height
         after, height = period_of(past, first, last) if reached >= 0 else (0, reached)
         if reached <= height < final:  # The period may go on in blocks that the index lacks.
@@ -83,21 +81,6 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
         whose = "" if read.scope.reads_all else f"; only what {member} may read"
         say(f"{since}up to height {height}, {time_text(read.place.time_ms)}{whose}")
         yield Source(past, read, after)
-
-
-def _past_of(folder: Path) -> Past:
-    """Waits for the index of a node that has only just started."""
-    from p2pledger.server.index.past import Past
-    from p2pledger.storage.errors import StorageFailed
-
-    until_s = time.monotonic() + _PATIENCE_S
-    while True:
-        try:
-            return Past.beside(folder)
-        except StorageFailed as error:
-            if error.code != "no_index" or time.monotonic() > until_s:
-                raise
-        time.sleep(0.1)
 
 
 def one_format(as_json: bool, as_csv: bool) -> str:

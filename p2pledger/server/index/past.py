@@ -5,6 +5,7 @@ The process of the index answers clients with it, and so may any other one on th
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -27,6 +28,7 @@ from p2pledger.primitives.responses.history import Moment
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
+from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index_reader import IndexReader
 from p2pledger.storage.snapshots import Snapshots
@@ -75,6 +77,25 @@ class Past:
         except BaseException:
             index.close()
             raise
+
+    @classmethod
+    def wait_beside(cls, directory: Path, within_s: float) -> Past:
+        """Like ``beside``, but wait for a node that has just started to create its index."""
+        until_s = time.monotonic() + within_s
+        while True:
+            try:
+                return cls.beside(directory)
+            except StorageFailed as error:
+                if error.code != "no_index" or time.monotonic() > until_s:
+                    raise
+            time.sleep(0.1)
+
+    def catch_up(self, within_s: float) -> int:
+        """Wait until the index reaches the height that is final now, or the time is over. Return that height."""
+        final, until_s = self.finals.newest(), time.monotonic() + within_s
+        while self.index.height < final and time.monotonic() < until_s:
+            time.sleep(0.02)
+        return final
 
     def close(self) -> None:
         self.index.close()
