@@ -23,8 +23,9 @@ from p2pledger.primitives.market.netting import (
 from p2pledger.primitives.market.obligations import WriteOffObligation
 from p2pledger.primitives.responses.netting import Losses
 from tests.ledger.market.market_world import BOND, CASH, SHARE, World, account, in_bulk, with_money
-from tests.ledger.market.netting.house import NET, house, join, publish, read, run, trade, traded
+from tests.ledger.market.netting.house import CLOSE_MS, NET, house, join, publish, read, run, trade, traded
 from tests.ledger.market.netting.test_members import capped, losses
+from tests.ledger.market.test_obligations import owed
 from tests.ledger.market.trading import TODAY, affirm, at, dvp, instruct, state
 
 ALICE, BOB, CAROL = map(account, ("alice", "bob", "carol"))
@@ -66,6 +67,17 @@ def test_an_upgrade_keeps_a_loss_of_version_4_on_record_and_debits_nobody() -> N
     world.do(Issue(CASH, BOB, 9_000), "icbc")
     run(world, at(TODAY + 2, 1))
     assert (losses(world, "bob"), world.free("bob", CASH)) == ({ALICE: (500, 100, 400)}, 9_000)
+
+
+def test_a_cycle_does_not_take_money_that_is_reserved_for_a_debt() -> None:
+    """The debt arises at the time of the cycle, whose tasks precede the collection."""
+    world = house(alice={BOND: 20}, bob={CASH: 1_500})
+    trades = trade(world, "alice", "bob", 10, 1_000), trade(world, "alice", "bob", 10, 500)
+    world.wait_until(CLOSE_MS - 1_000)
+    owed(world, (BOB, CAROL, 400))
+    run(world)
+    assert [state(world, each).is_open for each in trades] == [False, True]
+    assert [world.free(name, CASH) for name in ("alice", "bob", "carol")] == [1_000, 100, 400]
 
 
 def test_a_write_off_stays_a_loss_and_is_not_claimed_again_at_a_default() -> None:
