@@ -12,14 +12,16 @@ from dataclasses import dataclass, field, replace
 
 from p2pledger.contracts.terms import Terms
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Release, Transfer
-from p2pledger.primitives.market import fails
+from p2pledger.primitives.market import fails, repos
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, Rounding
 from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
-from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin, PublishValue, SecureContract
+from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin, Eligible, PublishValue, SecureContract
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.money import Quarantine
+from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.names import AssetKind, asset_text, isin_is_valid
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.rates import read_rate
@@ -27,10 +29,12 @@ from tests.ledger.market.market_world import CASH, DAY_MS, HOUR_MS, account
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk import contract_terms
 from tests.ledger.market.walk.room import MINUTE_MS, PEOPLE, Room
+from tests.ledger.market.walk.stage import opened
 
 MARKET = "DEALS"
 """The calendar of episodes: open every day, with settlement at 14:00 and the cut-off at 16:00."""
 ISSUER, OPERATOR, VAULT = account("issuer"), account("operator"), account("giant")
+PUBLISHER, POOL = account("sse"), opened("pool")
 
 Cue = Callable[[], Sequence[Operation]] | int
 """The operations of a transaction, drawn when it is sent; or the length of an outage, in ms."""
@@ -47,6 +51,7 @@ class Episode:
     cues: list[tuple[int, Cue]] = field(default_factory=list)
     critical_ms: list[int] = field(default_factory=list)
     """The times at which something falls due. Disturbances begin shortly before one of them."""
+    market: str = MARKET
 
     def at(self, days: int, hour: float) -> int:
         return (self.day + days) * DAY_MS + int(hour * HOUR_MS)
@@ -62,13 +67,36 @@ class Episode:
 
     def trade(self, seller: bytes, buyer: bytes, units: int, settle_day: int) -> list[Operation]:
         legs, room = (Leg(seller, buyer, self.asset, units), Leg(buyer, seller, CASH, 3 * units)), self.room
-        made = Instruct(seller, room.salt(), Origin.PARTY, buyer, "", room.today, settle_day, MARKET, 0, 2, legs)
+        made = Instruct(seller, room.salt(), Origin.PARTY, buyer, "", room.today, settle_day, self.market, 0, 2, legs)
         return [made, Affirm(made.id, buyer, made.digest)]
 
     def agree(self, terms: dict) -> AgreeContract:
-        agreed = AgreeContract(*self.parties[:2], self.room.salt(), Terms.read(terms).encode(), (), 1)
+        agreed = AgreeContract(*self.parties[:2], self.room.salt(), Terms.read(terms).encode(), (PUBLISHER,), 9)
         self.send(0, agreed)
+        if self.room.one_in(2):
+            self.publish(0, -1, self.room.pick(("0.07", "0.5", "3")))
         return agreed
+
+    def publish(self, time_ms: int, days: int, price: str) -> None:
+        self.send(time_ms, PublishValue(PUBLISHER, asset_text(self.asset), self.day + days, price))
+
+    def run_short(self, who: bytes, start_ms: int, end_ms: int) -> None:
+        room = self.room
+        self.cues.append((start_ms, lambda: [Transfer(who, VAULT, CASH, room.books.holding(CASH, who).free)]))
+        self.cues.append((end_ms, lambda: _refunds(room, [who])))
+
+    def fine_fails(self) -> None:
+        """Give the market penalties, with a price and the parties' mandates."""
+        rates = fails.EU_2017_389, (), read_rate("3%")
+        self.send(0, fails.SetFailRules(OPERATOR, self.market, CASH, (PUBLISHER,), *rates, 400))
+        self.publish(0, 0, "50")
+        self.send(0, *(fails.AuthorisePenalties(who, self.market, CASH, 10_000) for who in self.parties))
+
+    def watch_cut_off(self) -> None:
+        """Make blocks from the first settlement time until after the cut-off. A longer pause there is an outage."""
+        for minutes in (*range(0, 150, 10), 121, 122, 146, 147, 148):
+            self.send(self.at(0, 14) + minutes * MINUTE_MS)
+        self.critical_ms += [self.at(0, 14), self.at(0, 16)]
 
 
 Part = Callable[[Episode], None]
@@ -111,6 +139,8 @@ def loan(episode: Episode) -> None:
             episode.send(0, Issue(episode.asset, side, 500), SecureContract(agreed.id, side, asset, 500))
     if room.one_in(6):
         episode.send(0, AgreeMargin(agreed.id, CASH, 0, 0, ""))
+    if room.one_in(3):
+        episode.run_short(room.pick(episode.parties[:2]), episode.at(1, 13), episode.at(room.pick((2, 3)), 15))
     episode.critical_ms += [episode.at(days, 14) for days in (1, 1, 2)]
     episode.send(episode.at(3, 17))
 
@@ -137,6 +167,10 @@ def income(episode: Episode) -> None:
     if kind is ActionKind.DIVIDEND:
         action = replace(action, ex_day=room.pick((0, day)))
     episode.send(0, Issue(episode.asset, seller, room.pick((99, 99, 30, 100))), Issue(episode.asset, buyer, 10))
+    if room.one_in(2):
+        shares = (Allocate(POOL, b"", who, episode.asset, units) for who, units in ((middle, 13), (buyer, 6)))
+        episode.send(0, Issue(episode.asset, POOL, 21), *shares)
+        episode.send(episode.at(room.pick((0, 1)), 9), Allocate(POOL, middle, buyer, episode.asset, 3))
     episode.send(0, action)
     episode.send(0, FundAction(action.id, CASH, room.pick((500, 500, 77))))
     for pair in ((seller, middle), (middle, buyer)):
@@ -151,16 +185,49 @@ def income(episode: Episode) -> None:
 def chain(episode: Episode) -> None:
     """Two sales of the same units in a market with penalties. The first seller gets them early, late or never."""
     room, day, (seller, middle, buyer) = episode.room, episode.day, episode.parties
-    venue = account("sse")
-    episode.send(0, fails.SetFailRules(OPERATOR, MARKET, CASH, (venue,), fails.EU_2017_389, (), read_rate("3%"), 400))
-    episode.send(0, PublishValue(venue, asset_text(episode.asset), day, "50"))
-    episode.send(0, *(fails.AuthorisePenalties(who, MARKET, CASH, 10_000) for who in episode.parties))
+    episode.fine_fails()
     for pair in ((seller, middle), (middle, buyer)):
         episode.send(0, *episode.trade(*pair, 1_000, day))
     episode.send(episode.at(0, room.pick((9, 14.5, 15.2, 17))), Issue(episode.asset, seller, 1_000))
-    for minutes in (*range(0, 150, 10), 121, 122, 146, 147, 148):  # A longer pause near a cut-off is an outage.
-        episode.send(episode.at(0, 14) + minutes * MINUTE_MS)
-    episode.critical_ms += [episode.at(0, 14), episode.at(0, 16)]
+    episode.watch_cut_off()
+
+
+def cycle(episode: Episode) -> None:
+    """Sales along a chain and back, in a netted market with penalties. The middleman may need its proceeds to buy."""
+    room, day, (seller, middle, buyer) = episode.room, episode.day, episode.parties
+    episode.market = "NETTED"
+    episode.send(0, calendar(episode.market, weekend=()))
+    episode.send(0, SetNetting(OPERATOR, episode.market, NettingMode.BOTH, (), CASH, b"", (), ()))
+    episode.fine_fails()
+    extra = [room.two(episode.parties) for _ in range(room.pick((0, 0, 1, 3)))]
+    for pair in room.pick((((seller, middle), (middle, buyer)), ((middle, buyer), (seller, middle)))):
+        episode.send(0, *episode.trade(*pair, 1_000, day))
+    for pair in extra:
+        episode.send(0, *episode.trade(*pair, room.pick((400, 1_000)), day))
+    episode.send(episode.at(0, room.pick((9, 15.2, 17))), Issue(episode.asset, seller, room.pick((1_000, 1_000, 600))))
+    if room.one_in(2):
+        episode.run_short(middle, episode.at(0, 13.9), episode.at(0, 16.4))
+    episode.watch_cut_off()
+
+
+def repo(episode: Episode) -> None:
+    """A repo over two days. The price moves, a side may lack what it owes, and each side tries to close out."""
+    room, day, (seller, buyer, other) = episode.room, episode.day, episode.parties
+    eligible = (Eligible(episode.asset, read_rate("10%")),)
+    episode.publish(0, -1, "2")
+    episode.send(0, Issue(episode.asset, seller, 1_000))
+    episode.send(0, repos.AgreeRepoTerms(seller, buyer, CASH, eligible, (PUBLISHER,), 9, 500, room.pick((0, 0, 1))))
+    made = repos.OpenRepo(seller, buyer, room.salt(), room.pick(list(repos.RepoKind)), episode.asset, 1_000, CASH)
+    episode.send(0, replace(made, rate=read_rate("36.5%"), end_day=day + room.pick((0, 0, 1))))
+    episode.publish(0, 0, room.pick(("2", "2", "1.5", "2.6")))
+    if room.one_in(3):
+        episode.send(episode.at(0, -1), Transfer(buyer, other, episode.asset, 300))
+    elif room.one_in(2):
+        episode.run_short(seller, episode.at(0, -1), episode.at(2, 5))
+    for time_ms in (episode.at(0, 12), episode.at(1, 3), episode.at(2, 3)):
+        for pair in ((seller, buyer), (buyer, seller)):
+            episode.send(time_ms, repos.CloseOutRepos(*pair, CASH))
+    episode.critical_ms += [episode.at(0, 0), episode.at(1, 0)]
 
 
 def clawback(episode: Episode) -> None:
@@ -184,9 +251,9 @@ def closure(episode: Episode) -> None:
     room = episode.room
     day = room.pick(episode.critical_ms) // DAY_MS
     closed_ms = day * DAY_MS + room.pick((-15, -15, -5, 9, 15)) * HOUR_MS
-    episode.send(closed_ms, CloseDay(OPERATOR, MARKET, day, "Typhoon"))
+    episode.send(closed_ms, CloseDay(OPERATOR, episode.market, day, "Typhoon"))
     if not room.one_in(3):
-        episode.send(closed_ms + room.pick((3, 8, 20)) * HOUR_MS, ReopenDay(OPERATOR, MARKET, day))
+        episode.send(closed_ms + room.pick((3, 8, 20)) * HOUR_MS, ReopenDay(OPERATOR, episode.market, day))
 
 
 def new_calendar(episode: Episode) -> None:
@@ -194,8 +261,8 @@ def new_calendar(episode: Episode) -> None:
     room, (start_ms, end_ms) = episode.room, episode.period()
     holiday = {"holidays": (start_ms // DAY_MS + room.pick((-1, 0, 1)),)}
     change = room.pick((holiday, holiday, {"settlement": 600}, {"cut_off": 985}, {"cut_off": 900}))
-    episode.send(start_ms, calendar(MARKET, weekend=(), **change))
-    episode.send(end_ms, calendar(MARKET, weekend=()))
+    episode.send(start_ms, calendar(episode.market, weekend=(), **change))
+    episode.send(end_ms, calendar(episode.market, weekend=()))
 
 
 def quarantine(episode: Episode) -> None:
@@ -214,8 +281,7 @@ def shortage(episode: Episode) -> None:
     """A party runs out of money, and gets it back later."""
     room, (start_ms, end_ms) = episode.room, episode.period()
     who = room.pick((*episode.parties[:2], episode.parties[0], ISSUER))
-    episode.cues.append((start_ms, lambda: [Transfer(who, VAULT, CASH, room.books.holding(CASH, who).free)]))
-    episode.cues.append((end_ms, lambda: _refunds(room, [who])))
+    episode.run_short(who, start_ms, end_ms)
 
 
 def backlog(episode: Episode) -> None:
@@ -232,5 +298,5 @@ def outage(episode: Episode) -> None:
     episode.cues.append((start_ms, end_ms - start_ms))
 
 
-BUSINESSES = (loan, loan, forward, income, chain, chain, clawback)
+BUSINESSES = (loan, loan, forward, income, chain, cycle, repo, clawback)
 DISTURBANCES = (closure, new_calendar, quarantine, freeze, shortage, shortage, backlog, outage)

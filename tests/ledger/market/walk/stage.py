@@ -235,7 +235,7 @@ class Stage:
         batches = [self._batch(number, signed) for number, (signed, _) in enumerate(transactions)]
         columns = [core.scan_batch(batch, self.spec.network_id, LIMITS) for batch in batches]
         auditor = self.auditor if self.checked else None
-        with auditor.watching(time_ms, self.spots) if auditor else nullcontext():
+        with auditor.watching(before, time_ms, self.spots) if auditor else nullcontext():
             outcome = execute_block(before, columns, header=at, spec=self.spec)
         assert not outcome.due.dropped, "due work refused"
         assert not outcome.faults, f"a rule failed: {outcome.faults[0].traceback}"

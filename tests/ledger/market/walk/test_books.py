@@ -1,4 +1,6 @@
-"""The independent books find the faults of rules version 4 when one fix of version 5 is switched off."""
+"""The independent books find the faults of rules version 4 when a fix is switched off, and planted faults."""
+
+from pkgutil import resolve_name
 
 import pytest
 
@@ -11,12 +13,14 @@ from tests.ledger.market.walk.episodes import (
     chain,
     clawback,
     closure,
+    cycle,
     draw_episode,
     forward,
     income,
     loan,
     outage,
     quarantine,
+    repo,
     shortage,
 )
 from tests.ledger.market.walk.room import SeededDice
@@ -25,15 +29,15 @@ from tests.ledger.market.walk.walker import Walker
 
 CASES = [
     (Gate.EXPIRED_ORDERS_YIELD, clawback, [backlog], 1, "a rule failed"),
-    (Gate.CLAIMS_NEVER_LAPSE, income, [], 2, "missed the entitled party"),
-    (Gate.UNFUNDED_INCOME_IS_OWED, income, [], 3, "neither paid nor owed"),
-    (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, loan, [shortage], 2, "a loan vanished"),
-    (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, forward, [shortage], 413, "was fined although it was never late"),
+    (Gate.CLAIMS_NEVER_LAPSE, income, [], 3, "missed the entitled party"),
+    (Gate.UNFUNDED_INCOME_IS_OWED, income, [], 1, "neither paid nor owed"),
+    (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, loan, [shortage], 0, "a loan vanished"),
+    (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, forward, [shortage], 2928, "was fined although it was never late"),
     (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, forward, [], 0, "defaulted although no side was at fault"),
     (Gate.NO_FAULT_NO_PENALTY, chain, [quarantine], 0, "fined although an asset was in quarantine"),
     (Gate.NO_FAULT_NO_PENALTY, chain, [outage], 0, "fined although the network was down"),
     (Gate.RETRY_WHEN_FUNDED, chain, [], 2, "fined although it could deliver"),
-    (Gate.EVENTS_HAPPEN_ONCE, loan, [closure, closure], 2, "an event was repeated or skipped"),
+    (Gate.EVENTS_HAPPEN_ONCE, loan, [closure, closure], 4, "an event was repeated or skipped"),
 ]
 """The fix, the business and disturbances of an episode, its seed, and the finding."""
 
@@ -52,6 +56,52 @@ def test_a_fault_is_found_only_without_its_fix(monkeypatch, gate, business, dist
     monkeypatch.setattr(gate, "since", NEWEST_RULES + 1)
     with pytest.raises(AssertionError, match=finding):
         play(business, disturbances, seed)
+
+
+def _blaming_the_receiver(_):
+    return lambda books, place, movement, refusal: movement.target
+
+
+def _blaming_the_other_leg(leg_from):
+    return lambda entry, position: 1 - leg_from(entry, position)
+
+
+def _without_interest(outstanding):
+    return lambda books, row, contract, today, rate_day: outstanding(books, row, contract, 0, rate_day)
+
+
+def _forgetting_the_principal(set_off):
+    def planted(*arguments):
+        if state := set_off(*arguments):
+            state.notional = state.base = state.notional + state.accrued2
+        return state
+
+    return planted
+
+
+def _doing_nothing(_):
+    return lambda *_: None
+
+
+PLANTED = [
+    ("repo.delivery._at_fault", _blaming_the_receiver, repo, 2, "late under a repo although it could deliver"),
+    ("repo.close_out.owe", _doing_nothing, repo, 2, "after a close-out of repos, instead of"),
+    ("netting.removal._leg_from", _blaming_the_other_leg, cycle, 1, "blamed for a removal although it could deliver"),
+    ("contracts.close_out._outstanding", _without_interest, loan, 9, "a close-out is worth"),
+    ("contracts.close_out.owe", _doing_nothing, forward, 26, "a close-out is worth"),
+    ("contracts.execution.set_off", _forgetting_the_principal, loan, 15, "an event was repeated or skipped"),
+    ("corporate_actions.payout.credit_customer", _doing_nothing, income, 2, "as a customer of"),
+]
+"""A function of a feature, a fault that replaces it, the business of an episode, its seed, and the finding."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "fault", "business", "seed", "finding"), PLANTED)
+def test_a_planted_fault_is_found(monkeypatch, name, fault, business, seed, finding):
+    name = f"p2pledger.ledger.market.features.{name}"
+    monkeypatch.setattr(name, fault(resolve_name(name)))
+    with pytest.raises(AssertionError, match=finding):
+        play(business, [], seed)
 
 
 def test_a_debt_that_falls_without_a_payment_is_found(monkeypatch):

@@ -7,28 +7,35 @@ upgrade. Findings under that version are its known faults: the books only forget
 
 from __future__ import annotations
 
+import traceback
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
 from functools import partial
+from types import SimpleNamespace
 
 from p2pledger import core
-from p2pledger.ledger import report
+from p2pledger.ledger import report, transition
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market import agenda
+from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.feature import Handler
 from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.holdings.due import DueKind, next_due_ms
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.transition import Outcome
+from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.walk.books.contracts import Contracts
+from tests.ledger.market.walk.books.customers import Customers
+from tests.ledger.market.walk.books.cycles import Cycles
 from tests.ledger.market.walk.books.debts import Debts
 from tests.ledger.market.walk.books.income import Income
 from tests.ledger.market.walk.books.penalties import Penalties
 from tests.ledger.market.walk.books.records import Block, Task, differences
+from tests.ledger.market.walk.books.repos import Repos
 from tests.ledger.market.walk.ways import Spot
 
 
@@ -40,35 +47,60 @@ class Auditor:
         self.ran: list[DueKind] = []
         self._debts, self._income = Debts(dict(Books(version).rows(Obligation))), Income(self.counts)
         self._contracts, self._penalties = Contracts(self.counts), Penalties(self.counts)
+        self._customers, self._cycles, self._repos = Customers(self.counts), Cycles(self.counts), Repos(self.counts)
+        close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
+        self._rules = {**RULES, CloseOutRepos: close_out}
         self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in agenda.HANDLERS.items()}
         self._findings: list[str] = []
 
     @contextmanager
-    def watching(self, time_ms: int, spots: Mapping[Spot, int]) -> Iterator[None]:
-        """Follow the scheduled tasks of one execution of a block. ``spots`` are the holdings before it."""
+    def watching(self, version: core.Version, time_ms: int, spots: Mapping[Spot, int]) -> Iterator[None]:
+        """Follow the tasks and close-outs of one execution of a block. ``spots`` are the holdings in ``version``."""
         self.ran.clear()
         self._income.take_registers(time_ms, spots, self._debts.open.values())
-        handlers, agenda.HANDLERS = agenda.HANDLERS, self._handlers
+        self._customers.take_registers(time_ms, Books(version))
+        saved = agenda.HANDLERS, transition.RULES
+        agenda.HANDLERS, transition.RULES = self._handlers, self._rules
         try:
             yield
         finally:
-            agenda.HANDLERS = handlers
+            agenda.HANDLERS, transition.RULES = saved
 
     def _run(self, kind: DueKind, handler: Handler, books: Books, place: BlockContext, reference: bytes) -> int:
         self.ran.append(kind)
-        before = copy(books)
-        before.back_to(books.mark())  # A journal of its own, which stays empty.
+        before = _snapshot(books)
         cost = handler(books, place, reference)
-        was, changes = self._debts.open, []
-        if books.mark().get(Obligation.table):
+        was, changes, written = self._debts.open, [], books.mark()
+        if written.get(Obligation.table):
             self._debts.open = dict(books.rows(Obligation))
             changes = differences(was, self._debts.open)
         movements = [each for each in books.told if isinstance(each, Movement)]
-        task = Task(kind, reference, place.time_ms, before, books, movements, changes)
+        task = Task(kind, reference, place.time_ms, before, books, movements, changes, written)
         self.counts["changes of debts by scheduled tasks"] += len(task.debts)
-        for book in (self._debts, self._income, self._contracts):
-            self._findings += book.task(task)
+        with self._containing():
+            for book in (self._debts, self._income, self._contracts, self._customers, self._cycles):
+                self._findings += book.task(task)
+            if place.rules_version >= 5:
+                self._findings += self._repos.task(task)
         return cost
+
+    def _close_out(self, books: Books, operation: CloseOutRepos, place: BlockContext) -> None:
+        before, told = _snapshot(books), len(books.told)
+        RULES[CloseOutRepos].execute(books, operation, place)
+        changes = differences(dict(before.rows(Obligation)), dict(books.rows(Obligation)))
+        movements = [each for each in books.told[told:] if isinstance(each, Movement)]
+        if place.rules_version >= 5:
+            with self._containing():
+                task = Task(None, b"", place.time_ms, before, books, movements, changes, {})
+                self._findings += self._repos.close_out(operation, task)
+
+    @contextmanager
+    def _containing(self) -> Iterator[None]:
+        """Report an error in the books as their own. The ledger would take it for a fault of a rule."""
+        try:
+            yield
+        except Exception:
+            self._findings.append(f"the books failed: {traceback.format_exc()}")
 
     def findings(
         self,
@@ -92,7 +124,14 @@ class Auditor:
             has_backlog=next_ms is not None and next_ms < place.time_ms,
         )
         self._contracts.enter(block)
-        for book in (self._debts, self._income, self._penalties):
+        for book in (self._debts, self._income, self._penalties, self._customers):
             self._findings += book.block(block)
         found, self._findings = self._findings, []
         return found if place.rules_version >= 5 else []
+
+
+def _snapshot(books: Books) -> Books:
+    """Return books that go on reading what these read now."""
+    before = copy(books)
+    before.back_to(books.mark())  # A journal of its own.
+    return before

@@ -11,24 +11,21 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
-from itertools import pairwise
 
 from p2pledger.contracts.decimals import ONE
+from p2pledger.contracts.running import State
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow
 from p2pledger.ledger.market.features.obligations.rows import DebtCause
 from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Cause
 from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import AssetKind, asset_id
 from tests.ledger.market.market_world import DAY_MS
+from tests.ledger.market.walk.books.close_outs import check_close_out
 from tests.ledger.market.walk.books.records import Block, Task, is_quarantined, may_lack, name, redemption
-from tests.ledger.market.walk.books.schedules import Payment, schedule_of
-
-_MAX_SHIFT_DAYS = 7
-"""No calendar of the walk moves a payment further ahead."""
+from tests.ledger.market.walk.books.schedules import MAX_SHIFT_DAYS, Payment, daily_rate, schedule_of
 
 
 @dataclass
@@ -42,12 +39,23 @@ class Deal:
     late: set[bytes] = field(default_factory=set)
     assigned: Counter[bytes] = field(default_factory=Counter)
     """Claims on the issuer of a redeemed bond that passed to the other side, as part of the open payment."""
+    cuts: dict[int, Fraction] = field(default_factory=dict)
+    """Set-offs against the principal, by the number of payments before each."""
+
+    @property
+    def may_precede(self) -> bool:
+        """Whether a calendar can move a payment to an earlier day."""
+        return self.terms.businessDayConvention.endswith(("P", "MF"))
+
+    @property
+    def daily_rate(self) -> Fraction:
+        return daily_rate(self.terms)
 
     def payer_of(self, amount: Fraction) -> bytes:
         return self.agreed.other if amount > 0 else self.agreed.by
 
     def max_fine(self, amount: Fraction, since: int, today: int) -> Fraction:
-        return abs(amount) * Fraction(self.terms.delinquencyRate, ONE) * (today - since + _MAX_SHIFT_DAYS) / 365
+        return abs(amount) * Fraction(self.terms.delinquencyRate, ONE) * (today - since + MAX_SHIFT_DAYS) / 365
 
 
 @dataclass
@@ -66,10 +74,7 @@ class Contracts:
         if deal is None:
             return
         row = task.after.row(ContractRow, ContractRow.key(task.reference))
-        paid, signs = Counter(), {(row.terms.other, row.terms.by): 1, (row.terms.by, row.terms.other): -1}
-        for each in task.movements:
-            if each.cause is not Cause.ORDER and (sign := signs.get((each.source, each.target))):
-                paid[each.asset] += sign * each.amount
+        paid = task.paid(row.terms.other, row.terms.by)
         for debt, change in task.debts:
             if debt.cause is DebtCause.INCOME and debt.creditor == row.terms.by:
                 deal.assigned[debt.asset] += change
@@ -82,11 +87,14 @@ class Contracts:
         if row.status in (ContractStatus.DEFAULTED, ContractStatus.DISSOLVED):
             self.counts["contracts that the ledger closed out"] += 1
             findings = [*_blame(task, deal, row, short), *_repayment(task, deal, paid)]
+            findings = findings or [*check_close_out(task, deal, paid, short, self.counts)]
         elif deal.schedule is not None and (paid or row.status is ContractStatus.ENDED):
             self.counts["contract payments that matched the books' schedule"] += 1
+            self.counts["of these, after a missed tranche"] += bool(deal.cuts)
             findings = [*_payment(task, deal, paid, is_last=row.status is ContractStatus.ENDED)]
-        elif deal.schedule is not None and _has_missed_tranche(task, deal, row):
-            deal.schedule = None  # The rest depends on the lender's fine, which comes off the principal too.
+        elif deal.schedule is not None and _set_off(task, row) > 0:
+            self.counts["missed tranches"] += 1
+            findings = [*_missed_tranche(task, deal, row)]
         if findings or row.ended_ms:
             del self.deals[task.reference]
         yield from (f"{finding}: {deal.terms.given}" for finding in findings)
@@ -100,17 +108,30 @@ def _short_sides(books: Books, row: ContractRow) -> set[bytes]:
     return {each.payer for each in owed if may_lack(books, each.payer, each.asset, each.total)}
 
 
-def _has_missed_tranche(task: Task, deal: Deal, row: ContractRow) -> bool:
-    """Return whether a loan goes on, with less principal, past a tranche that its lender could not pay."""
+def _set_off(task: Task, row: ContractRow) -> Fraction:
+    """Return the amount that the task took off a loan's principal for its lender's missed payment, in whole units."""
     was = task.before.row(ContractRow, ContractRow.key(task.reference))
-    if row.owed or row.state == was.state or max(deal.positions) == 0:
-        return False
-    money = asset_id(deal.terms.currency)
-    for earlier, each in pairwise(deal.schedule[min(deal.positions) - 1 :] if min(deal.positions) else deal.schedule):
-        if abs(each.principal) > abs(earlier.principal):
-            lender = deal.payer_of(each.amounts[money])
-            return lender in deal.late or may_lack(task.before, lender, money, abs(each.amounts[money]))
-    return False
+    return Fraction(State.decode(row.state).accrued2 - State.decode(was.state).accrued2, ONE)
+
+
+def _missed_tranche(task: Task, deal: Deal, row: ContractRow) -> Iterator[str]:
+    """The set-off is the lender's unpaid events with their penalty. The later payments follow the smaller principal."""
+    money, schedule, today = asset_id(deal.terms.currency), deal.schedule, task.time_ms // DAY_MS
+    cut = _set_off(task, row) * 10 ** task.before.asset(money).decimals * (1 if schedule[0].principal > 0 else -1)
+    lender, last_day, ends = deal.payer_of(-cut), State.decode(row.state).tick, set()
+    if not may_lack(task.before, lender, money, abs(cut)) or is_quarantined(task.before, money):
+        yield f"{name(lender)} lost a tranche that it could have paid, or that nobody could"
+    deal.late.add(lender)
+    for start in deal.positions:
+        for end in range(start + 1, len(schedule)):
+            if _fined(task.before, deal, schedule[start:end], {money: -cut}, today) is not None:
+                ends.add(end)
+    if not ends:
+        yield f"{float(abs(cut))} was set off, and the lender had missed another amount"
+        return
+    end = max((each for each in ends if schedule[each - 1].day <= last_day), default=min(ends))
+    deal.cuts[end] = cut
+    deal.schedule, deal.positions = schedule_of(task.before, deal.terms, deal.cuts), {end}
 
 
 def _blame(task: Task, deal: Deal, row: ContractRow, short: set[bytes]) -> Iterator[str]:
@@ -164,8 +185,7 @@ def _payment(task: Task, deal: Deal, paid: Mapping[bytes, int], *, is_last: bool
 
 def _fined(books: Books, deal: Deal, events: Sequence[Payment], paid: Mapping[bytes, int], today: int) -> set | None:
     """Return the sides that paid a fine, if the payment is for these events; else None."""
-    may_precede = deal.terms.businessDayConvention.endswith(("P", "MF"))
-    if any(each.day > today + _MAX_SHIFT_DAYS * may_precede for each in events if any(each.amounts.values())):
+    if any(each.day > today + MAX_SHIFT_DAYS * deal.may_precede for each in events if any(each.amounts.values())):
         return None
     due, paid, payers = Counter(), Counter(paid), set()
     for each in events:

@@ -2,7 +2,8 @@
 
 The books watch the debtor of each pending penalty until the cut-off. It is excused if it had its units and no hold was
 set, or an asset of the trade was in quarantine, in the last two blocks: the second gives the ledger time for a retry.
-It is also excused if the network made no block around the cut-off.
+It is also excused if the network made no block around the cut-off. Where both legs are netted, the cycle's blame
+(``cycles.py``) stands unless all sides come to have their units.
 """
 
 from __future__ import annotations
@@ -12,8 +13,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
+from p2pledger.ledger.market.conditions.markets import market_of
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.primitives.market.netting import NettingMode
 from tests.ledger.market.walk.books.records import Block, is_quarantined, may_lack, name
 
 _OUTAGE_MS = 31 * 60_000
@@ -46,12 +49,16 @@ class Penalties:
 
 def _excuse(block: Block, trade: bytes, debtor: bytes) -> str:
     books, needed = block.after, Counter()
+    row = books.row(InstructionRow, trade)
+    market = market_of(books, row.calendar)
+    is_netted = market is not None and market.mode is NettingMode.BOTH
     for _, leg in books.rows(LegRow, trade):
         if is_quarantined(books, leg.asset):
             return "an asset was in quarantine"
-        needed[leg.asset] += leg.amount if leg.giver == debtor else 0
-    is_short = any(amount and may_lack(books, debtor, asset, amount) for asset, amount in needed.items())
-    return "" if is_short or block.has_backlog or books.row(InstructionRow, trade).holds else "it could deliver"
+        if leg.giver == debtor or is_netted:
+            needed[leg.giver, leg.asset] += leg.amount
+    is_short = any(may_lack(books, who, asset, amount) for (who, asset), amount in needed.items())
+    return "" if is_short or block.has_backlog or row.holds else "it could deliver"
 
 
 def _excuse_at(cut_off_ms: int, seen: list[tuple[int, str]], now_ms: int) -> str:

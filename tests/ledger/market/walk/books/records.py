@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from fractions import Fraction
 from typing import Any
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus
+from p2pledger.ledger.market.conditions.published import PublishedValue
 from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.report import ChangedRow
-from p2pledger.ledger.tables import AccountFlag, AssetFlag, PartRow
+from p2pledger.ledger.tables import AccountFlag, AssetFlag, PartRow, Table
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.market_world import ROLES, account
 
@@ -22,15 +26,33 @@ _NAMES = {account(name): name for name in ROLES}
 
 @dataclass(frozen=True)
 class Task:
-    """A scheduled task that ran in Python. ``debts`` has the obligations that it changed, each with the difference."""
+    """A scheduled task that ran in Python, or one operation (``kind`` None).
 
-    kind: DueKind
+    ``debts`` has the obligations that it changed, each with the difference. ``written`` has its keys, by table.
+    """
+
+    kind: DueKind | None
     reference: bytes
     time_ms: int
     before: Books
     after: Books
     movements: Sequence[Movement]
     debts: Sequence[tuple[Obligation, int]]
+    written: Mapping[Table, Iterable[bytes]]
+
+    def changed(self, kind: Any) -> Iterator[tuple[bytes, Any, Any]]:
+        """Yield (key, row before, row after) for the written rows of a kind; None where there is no row."""
+        for key in self.written.get(kind.table, ()):
+            if not issubclass(kind, PartRow) or key[0] == kind.kind:
+                yield key, self.before.row(kind, key), self.after.row(kind, key)
+
+    def paid(self, payer: bytes, payee: bytes) -> Counter[bytes]:
+        """Return the net amounts that went from one account to another, by asset. Seizures do not count."""
+        paid, signs = Counter(), {(payer, payee): 1, (payee, payer): -1}
+        for each in self.movements:
+            if each.cause is not Cause.ORDER and (sign := signs.get((each.source, each.target))):
+                paid[each.asset] += sign * each.amount
+        return paid
 
 
 @dataclass(frozen=True)
@@ -74,6 +96,33 @@ def may_lack(books: Books, who: bytes, asset: bytes, amount: int) -> bool:
     is_restricted = books.account(who).flags & (AccountFlag.ORDERED | AccountFlag.OMNIBUS)
     debts = sum(row.amount for _, row in books.rows(Obligation) if (row.debtor, row.asset) == (who, asset))
     return bool(is_restricted) or books.holding(asset, who).free < amount + debts
+
+
+def published(books: Books, trust: Any, code: str, day: int) -> Fraction | None:
+    """Return the newest fresh value of the first of ``trust.publishers`` that has one."""
+    for publisher in trust.publishers:
+        rows = [row for _, row in books.rows(PublishedValue, PublishedValue.prefix(publisher)) if row.name == code]
+        if fresh := [(row.day, row.value) for row in rows if day - trust.greatest_age <= row.day <= day]:
+            return Fraction(max(fresh)[1])
+    return None
+
+
+def scale(books: Books, asset: bytes, money: bytes) -> Fraction:
+    """Return the factor from a quoted price to one in smallest units."""
+    return Fraction(10 ** books.asset(money).decimals, 10 ** books.asset(asset).decimals)
+
+
+def price_of(books: Books, trust: Any, money: bytes, day: int, asset: bytes) -> Fraction | None:
+    """Return the price of a smallest unit. A bond that is being redeemed is worth its funded redemption money."""
+    if asset == money:
+        return Fraction(1)
+    for _, row in books.rows(ActionRow) if books.asset(asset).flags & AssetFlag.MATURED else ():
+        is_redeemed = row.terms.kind is ActionKind.REDEMPTION and row.status is ActionStatus.PAYING
+        if is_redeemed and (row.terms.asset, row.terms.money) == (asset, money):
+            funded = Fraction(row.paid_in, int.from_bytes(row.total, "big")) if row.total else 1
+            return Fraction(row.terms.amount, row.terms.per) * funded
+    value = published(books, trust, asset_text(asset), day)
+    return None if value is None else max(0, value) * scale(books, asset, money)
 
 
 def redemption(books: Books, asset: bytes) -> AnnounceAction | None:

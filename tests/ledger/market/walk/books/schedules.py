@@ -7,6 +7,7 @@ on the calendar, so a loan with interest may shift its payments, but not its int
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass
 from fractions import Fraction
 
@@ -24,6 +25,8 @@ _KNOWN = {
     "arrayNextPrincipalRedemptionPayment", "arrayIncreaseDecrease", "currency2", "notionalPrincipal2",
 }  # fmt: skip
 _YEAR_DAYS = {"A365": 365, "A360": 360}
+MAX_SHIFT_DAYS = 7
+"""No calendar of the walk moves a payment further ahead."""
 
 
 @dataclass(frozen=True)
@@ -33,11 +36,19 @@ class Payment:
     day: int
     amounts: dict[bytes, Fraction]
     principal: Fraction = Fraction(0)
-    """Outstanding after this payment."""
+    accrued: Fraction = Fraction(0)
+    """The principal and the interest that are outstanding after this payment."""
 
 
-def schedule_of(books: Books, terms: Terms) -> list[Payment] | None:
-    """Return the payments in their order, or None if the terms are beyond this module."""
+def daily_rate(terms: Terms) -> Fraction:
+    return Fraction(terms.nominalInterestRate or 0, ONE * _YEAR_DAYS[terms.dayCountConvention])
+
+
+def schedule_of(books: Books, terms: Terms, cuts: Mapping[int, Fraction] | None = None) -> list[Payment] | None:
+    """Return the payments in their order, or None if the terms are beyond this module.
+
+    ``cuts`` are set-offs, by the number of payments before each. One reduces the principal and the next instalments.
+    """
     if not terms.given.keys() <= _KNOWN:
         return None
 
@@ -49,10 +60,9 @@ def schedule_of(books: Books, terms: Terms) -> list[Payment] | None:
     if terms.contractType == "FXOUT":
         price = -units(terms.notionalPrincipal2, terms.currency2)
         return [Payment(last, {money: units(terms.notionalPrincipal), asset_id(terms.currency2): price})]
-    rate = Fraction(terms.nominalInterestRate or 0, ONE)
     if terms.contractType not in ("PAM", "LAM", "LAX") or terms.dayCountConvention not in _YEAR_DAYS:
         return None
-    if rate and terms.businessDayConvention.startswith("SC"):
+    if terms.nominalInterestRate and terms.businessDayConvention.startswith("SC"):
         return None
     first, principal, accrued = terms.initialExchangeDate // DAY, units(terms.notionalPrincipal), Fraction(0)
 
@@ -64,13 +74,23 @@ def schedule_of(books: Books, terms: Terms) -> list[Payment] | None:
     for moment, amount, change in zip(*listed, terms.arrayIncreaseDecrease, strict=True):
         repaid[moment // DAY] = amount if change == "DEC" else -amount
     payments = [Payment(first, {money: -principal - units(terms.premiumDiscountAtIED)}, principal)]
+    undrawn = Fraction(0)
+
+    def pay(day: int, amount: Fraction) -> None:
+        nonlocal principal, undrawn
+        cut = (cuts or {}).get(len(payments) + 1, 0)
+        principal, undrawn = principal - cut, undrawn + cut
+        payments.append(Payment(day, {money: amount}, principal, accrued))
+
     for day in range(first + 1, last + 1):
-        accrued += principal * rate / _YEAR_DAYS[terms.dayCountConvention]
+        accrued += principal * daily_rate(terms)
         if amount := units(repaid[day]):
-            amount = min(amount, principal, key=abs) if repaid[day] > 0 else amount
+            if repaid[day] > 0:
+                spared = min(amount, undrawn, key=abs)
+                amount, undrawn = min(amount - spared, principal, key=abs), undrawn - spared
             principal -= amount
-            payments.append(Payment(day, {money: amount}, principal))
+            pay(day, amount)
         if day == last or day in days_of(terms.cycleOfInterestPayment):
-            payments.append(Payment(day, {money: accrued}, principal))
-            accrued = Fraction(0)
+            coupon, accrued = accrued, Fraction(0)
+            pay(day, coupon)
     return [*payments, Payment(last, {money: principal})]
