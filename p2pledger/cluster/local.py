@@ -345,12 +345,14 @@ class Cluster:
     # --- time -------------------------------------------------------------------------------------------------------
 
     def advance(self, by: timedelta) -> None:
-        """From now on the clocks of all nodes are so much further ahead: what is due by then happens. ``restore`` takes
-        it back. InvalidInput for a step back, which no ledger can make."""
+        """Set the clocks of all nodes further ahead. ``restore`` takes it back. InvalidInput for a step back.
+
+        The scheduled tasks of the skipped period run at their due times, before any new transaction. The period counts
+        as an outage without a quorum, beyond 500 blocks, and with engines other than simplex.
+        """
         if by < timedelta(0):
             raise InvalidInput(f"time cannot go back by {-by}", hint="Go back to a snapshot", code="bad_time")
-        self._nodes.ahead_ms += by // timedelta(milliseconds=1)
-        self._nodes.tell_faults()
+        self._nodes.advance(by // timedelta(milliseconds=1))
 
     async def snapshot(self, name: str = "") -> Snapshot:
         """Keeps the world as it is, for ``restore``: what all nodes have stored, their clocks, the faults in force.

@@ -313,6 +313,11 @@ class Node(ABC):
         if self._control >= 0:
             self._order({"skew_ms": skew_ms})
 
+    def skip_time(self, start_ms: int, end_ms: int) -> None:
+        """Announce a jump of its clock, so that the tasks of this period run at their due times."""
+        if self._control >= 0:
+            self._order({"skip_ms": [start_ms, end_ms]})
+
     async def stop(self, grace_s: float = _GRACE_S) -> None:
         """Asks the node to stop by closing its pipe, and insists if it does not."""
         self.resume()

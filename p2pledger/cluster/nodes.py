@@ -9,6 +9,7 @@ it: a consortium must see its failures.
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -60,6 +61,8 @@ class Nodes:
         self.faults = Faults()
         self.ahead_ms = 0
         """How far the clocks of all nodes are ahead of the machine's, because the ledger's time is."""
+        self._outage_end_ms = 0
+        """The end of the latest jump of the clocks without a quorum."""
         self.is_up = False
         self.is_shaped = False
         """Each has a manifest that says what lies between them."""
@@ -251,6 +254,17 @@ class Nodes:
         async with trio.open_nursery() as nursery:
             for node in self:
                 nursery.start_soon(do, node)
+
+    def advance(self, by_ms: int) -> None:
+        """Set all clocks ahead. The skipped time is an outage only if there is no quorum."""
+        now_ms = time.time_ns() // 1_000_000 + self.ahead_ms
+        has_quorum = any(node.is_running and not node.is_paused and not self.waits_for(node) for node in self)
+        # The period includes earlier jumps, whose tasks may not have run yet. A restore may have undone the outage.
+        self._outage_end_ms = min(self._outage_end_ms, now_ms) if has_quorum else now_ms + by_ms
+        self.ahead_ms += by_ms
+        for node in self:
+            node.skip_time(self._outage_end_ms, now_ms + by_ms)
+        self.tell_faults()
 
     def tell_faults(self) -> None:
         """Every node what concerns it; one that has just started knows of none."""

@@ -15,6 +15,7 @@ import re
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import MISSING, dataclass, field, fields
+from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 
@@ -337,8 +338,7 @@ class _Player:
     async def _advance(self, advance: Advance) -> tuple[str, str, int, bool, str, str]:
         """Sets the clocks of all nodes ahead."""
         self.ahead_ms += advance.by_ms
-        for name in self.cluster.nodes:
-            self.cluster.skew(name, self.ahead_ms)
+        self.cluster.advance(timedelta(milliseconds=advance.by_ms))
         return _ADVANCED, _ADVANCED, 0, True, "", ""
 
     # --- looks --------------------------------------------------------------------------------------------------------

@@ -198,6 +198,10 @@ class Peer:
         """Whether everything that the node knows of is final."""
         return self.node.at_rest
 
+    def skip_time(self, start_ms: int, end_ms: int) -> None:
+        """See ``Node.skip_time``."""
+        self.node.skip_time(start_ms, end_ms)
+
     @property
     def final_version(self) -> core.Version:
         """The state after the newest final block: frozen, safe to read from any thread."""

@@ -51,6 +51,7 @@ from p2pledger.node.reorganisation import Head
 from p2pledger.node.replay import replay
 from p2pledger.node.retention import retention_of
 from p2pledger.node.rules import Rules
+from p2pledger.node.skipped_time import SkippedTime
 from p2pledger.node.validator_proofs import TurnRecorder
 from p2pledger.node.voting import Voting
 from p2pledger.primitives.chain.activation import ActivateRules
@@ -130,6 +131,7 @@ class Node:
         self._attester = Attester(genesis, keypair)
         self._adopt_parameters()
         self._due: tuple[core.Version, int | None] | None = None
+        self._skipped: SkippedTime | None = None
         """When the first due work of which state has to be done."""
         self._build: consensus.Build | None = None
         """The block that the engine asked for, and when it did so."""
@@ -440,7 +442,11 @@ class Node:
         self._build = None
         self._build_timer_ms = None
         is_needed = build.needed or self._change_waits(parent) or self._is_due(parent)
-        block = self._proposals.build(build, parent, self.validators, self.out.now_ms, is_needed=is_needed)
+        past_ms = None if build.time_ms else self._skipped_time_ms(parent)  # A slot fixes its block's time.
+        time_ms = self.out.now_ms if past_ms is None else past_ms
+        block = self._proposals.build(
+            build, parent, self.validators, time_ms, is_needed=is_needed, is_empty=past_ms is not None
+        )
         if block is not None:
             self._family.built(block)
             self._see(self.chain.get(block.id))
@@ -657,6 +663,20 @@ class Node:
         if self._due is None or self._due[0] is not version:
             self._due = version, next_due_ms(version)
         return self._due[1]
+
+    def skip_time(self, start_ms: int, end_ms: int) -> None:
+        """Run the tasks of this period at their due times, when the clock has jumped over it (``skipped_time.py``)."""
+        self._skipped = SkippedTime(start_ms, end_ms, self.final_height)
+
+    def _skipped_time_ms(self, parent: Entry) -> int | None:
+        """Return the past time of the next block, if it has one. Earlier rules versions know no outages."""
+        header = parent.block.header
+        if self._skipped is None or parent.outcome is None or header.time_ms >= self._skipped.end_ms:
+            return None
+        if not Gate.NO_FAULT_NO_PENALTY.applies(header.protocol_version):
+            return None
+        time_ms = self._skipped.block_time_ms(parent.outcome.version, header.height, header.time_ms)
+        return time_ms if time_ms is not None and time_ms <= self.out.now_ms else None
 
     def _is_due(self, tip: Entry) -> bool:
         """Whether a block on this one has due work to do: then it must come, even if it orders nothing."""

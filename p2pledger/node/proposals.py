@@ -213,7 +213,14 @@ class Proposals:
     # --- own blocks -----------------------------------------------------------------------------------------------
 
     def build(
-        self, build: consensus.Build, parent: Entry, validators: Validators, now_ms: int, *, is_needed: bool
+        self,
+        build: consensus.Build,
+        parent: Entry,
+        validators: Validators,
+        now_ms: int,
+        *,
+        is_needed: bool,
+        is_empty: bool = False,
     ) -> Block | None:
         """A block on an executed parent; None if there is nothing to put into one that is not needed."""
         assert parent.outcome is not None
@@ -221,7 +228,7 @@ class Proposals:
         version = self._rules.after(parent, validators.epoch if self._has_epochs else None)
         limits = block_limits(parent.outcome.version)
         self.room.resize(limits.size_bytes, parameters_in_force(parent.outcome.version).view_timeout_ms // 4)
-        digests = [] if build.closing else self._digests_for(parent, version, limits)
+        digests = [] if build.closing or is_empty else self._digests_for(parent, version, limits)
         if not digests and not parent.is_loaded and not is_needed:
             return None
         state_root, receipts_root = parent.outcome.roots

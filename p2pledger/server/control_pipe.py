@@ -16,6 +16,7 @@ The node accepts, one JSON object a line:
     {"trouble": {"delays_ms": {"<name>": 20}, "bandwidth_mbit": 5}}    faults of links on top of the manifest, instead
                                                              of those that were told before; {} ends them
     {"skew_ms": -500}                                        how wrong the node's clock is to be
+    {"skip_ms": [1790000000000, 1790086400000]}              the clock jumps over this period: run its tasks on time
     {"stats": true}                                          report what was used so far
     {"standing": true}                                       report where it stands, and whether anything is unfinished
     {"close": true}                                          let go of sockets and files, and wait
@@ -168,6 +169,8 @@ class _OrderedNode:
             server.shun([bytes.fromhex(key) for key in order["shun"]])
         if "trouble" in order:
             server.trouble(_trouble_of(order["trouble"]))
+        if "skip_ms" in order:
+            server.skip_time(*map(int, order["skip_ms"]))
         if "skew_ms" in order:
             server.skew(float(order["skew_ms"]))
         if "stats" in order:

@@ -48,6 +48,7 @@ class PeerFace(Protocol):
 
     def admit(self, identity: Identity) -> tuple[str, str] | None: ...
     def status(self) -> _StatusFace: ...
+    def skip_time(self, start_ms: int, end_ms: int) -> None: ...
 
 
 MakePeer = Callable[[Genesis, Keypair, str, Archive, Recovery], PeerFace]
@@ -127,6 +128,10 @@ class RunningServer:
     def skew(self, skew_ms: float) -> None:
         """Let the node's clock be so far ahead of the machine's, or behind it."""
         self._clock.skew(skew_ms)
+
+    def skip_time(self, start_ms: int, end_ms: int) -> None:
+        """Announce a jump of the clock, so that the tasks of this period run at their due times."""
+        self._peer.skip_time(start_ms, end_ms)
 
     async def wait_ready(self) -> int:
         """The final height at which it is connected to a quorum and has caught up with it."""

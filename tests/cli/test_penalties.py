@@ -10,7 +10,6 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.cli.commands import Command, Done
@@ -98,12 +97,7 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
             assert at(day + 1, 8, 30) <= await final_ms(trade) < at(day + 1, 9)
 
         await wait_for_penalty("pending")
-        for minute in (-60, 0, 15, 30, 45, 60):  # One jump would be another outage.
-            set_clocks(time_ms := at(day + 1, 15, minute) + 1_000)
-            while True:  # The nodes hear of the new time a moment later.
-                height = (await ledger.transfer("broker-4", "broker-2", CASH, 1)).check().height
-                if Block.decode((await client.block(height)).block).header.time_ms >= time_ms:
-                    break
+        set_clocks(at(day + 1, 16, 30))  # With a quorum, a jump is no outage.
         await wait_for_penalty("paid")
         listed = await command("penalties list broker-1")
         [row] = [line.split() for line in listed.data.splitlines() if "broker-1" in line]

@@ -116,7 +116,7 @@ async def test_contracts_run_from_signature_to_end() -> None:
                 await trio.sleep(0.05)
         # What he is lent is gone as well.
         (await ledger.transfer("broker-5", "broker-6", CASH, 1_000_000)).check()
-        await run_to_its_end(cluster, ledger, unpaid)  # Hour by hour, for a jump of the clocks is an outage.
+        await run_to_its_end(cluster, ledger, unpaid)
         await run_to_its_end(cluster, ledger, bond)
         statuses = [(await line_of(ledger, each)).status for each in (bond, swap, option, unpaid)]
         assert statuses == ["ended", "ended", "ended", "defaulted"]

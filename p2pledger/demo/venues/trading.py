@@ -125,10 +125,7 @@ class _Days:
         """Sets the clocks, and tells the cycles that this closes."""
         self._clock = f"T+{day} {minute // 60:02}:{minute % 60:02}"
         time_ms = (self._trade_day + day) * DAY_MS + 60_000 * minute
-        # A jump past a scheduled task would count as an outage, which costs no penalty.
-        while (due_ms := await self._wait_due_work()) < time_ms:
-            self._advance_to(due_ms)
-        self._advance_to(time_ms)
+        self._cluster.advance(timedelta(milliseconds=max(0, time_ms - self._now_ms())))
         await self._wait_due_work()
         for way in (way for way in WAYS if minute in way.closes):
             for cycle in (await self._client.netting(way.market)).statement.cycles:
@@ -136,17 +133,14 @@ class _Days:
                     self._told_cycles[way] = cycle.number
                     self._say(f"{way.name}: cycle {cycle.number} settles {cycle.settled} and removes {cycle.removed}")
 
-    def _advance_to(self, time_ms: int) -> None:
-        self._cluster.advance(timedelta(milliseconds=max(0, time_ms - self._now_ms())))
-
-    async def _wait_due_work(self) -> int:
-        """Wait until no scheduled task is due, and return the time of the next one."""
+    async def _wait_due_work(self) -> None:
+        """Wait until no scheduled task is due."""
         with trio.move_on_after(_PATIENCE_S):
             while True:
                 first = (await self._client.rows(Table.DUE, limit=1)).lines
                 due_ms = DueItem.of(first[0][0]).time_ms if first else U64_MAX
                 if due_ms > self._now_ms():
-                    return due_ms
+                    return
                 await trio.sleep(_LOOK_AGAIN_S)
         raise P2PLedgerError(f"what is due at {self._clock} was not done within {_PATIENCE_S:g} s", code="timeout")
 
