@@ -49,6 +49,13 @@ class BlockContext:
     is_rerun: bool = False
     """Whether the transaction has crashed under rules that contain no faults. It then has no result to preserve, so a
     rule may apply the fix of a later version."""
+    cut_off_ms: int = 0
+    """The cut-off past which a backlog has delayed this settlement task; 0 if there is none."""
+
+    @property
+    def as_of_ms(self) -> int:
+        """The time that decides the day of a settlement attempt, and whether it is late."""
+        return self.cut_off_ms or self.time_ms
 
     def has(self, gate: Gate) -> bool:
         """Return whether the block's rules version has this difference."""

@@ -360,7 +360,7 @@ static int greatest_cash(const struct p2l_state *state, const uint8_t *band, uin
 struct search {
     const struct p2l_statement *mine;
     uint64_t cash, reach, apart;
-    int compared, is_found, has_failed;
+    int compared, is_found, is_unfinished, has_failed;
     uint8_t key[KEY_SIZE]; /* of the best match */
     struct p2l_span best_reference;
 };
@@ -426,6 +426,7 @@ static void search_group(const struct p2l_state *state, const struct p2l_own_sta
         search_class(state, band, search);
         p2l_cursor_open(&cursor, state, MATCHING, band, AT_CLASS, band);
     }
+    search->is_unfinished |= search->compared >= MOST_COUNTERPARTS;
 }
 
 static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statement *mine, uint8_t found[32])
@@ -438,8 +439,8 @@ static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statem
         search_group(journal->state, mine, ANY_REFERENCE, &search);
     else if (!search.is_found)
         search_group(journal->state, mine, NO_REFERENCE, &search);
-    if (search.has_failed || !search.is_found)
-        return search.has_failed ? -1 : 0;
+    if (search.has_failed || !search.is_found) /* the rules in Python schedule the rest of a search */
+        return search.has_failed || search.is_unfinished ? -1 : 0;
     memcpy(found, search.key + AT_ID, 32);
     memcpy(keys[0], search.key, KEY_SIZE);
     memcpy(keys[1], search.key, KEY_SIZE);

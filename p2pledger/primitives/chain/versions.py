@@ -61,11 +61,17 @@ class Gate(Enum):
     NO_TRADES_AFTER_DEFAULT = 5, "A market rejects new instructions of an account that has defaulted there."
     COMMITTED_THROUGH_CYCLE = 5, "Committed units stay committed when a netting cycle removes their trade."
     COVER_OBEYS_HOLDER_RULES = 5, "A member's cover passes only to creditors who may hold it."
-    NO_KNOCK_ON_PENALTIES = 5, "An account that is short only because a cycle removed another's trade pays no penalty."
+    REMOVAL_NAMES_ITS_CAUSE = (
+        5,
+        "If both sides of a trade that a cycle removed are short, the side that caused it pays.",
+    )
     QUARANTINE_SPARES_COVER = 5, "A cash cycle stays open while a quarantine keeps a debtor from funding its net."
     ORDERED_MATCHING = 5, "Instructions match among any number of similar ones, and an equal reference wins."
     RETRY_WHEN_FUNDED = 5, "With rules for fails, a failing trade is retried when its units arrive or a hold ends."
-    NO_FAULT_NO_PENALTY = 5, "Outages, quarantines and freezes cost no penalty, and outages delay expiry and buy-in."
+    NO_FAULT_NO_PENALTY = (
+        5,
+        "Outages, quarantines and freezes cost no penalty, outages delay deadlines, and a cut-off awaits a backlog.",
+    )
     PENALTIES_NEVER_LAPSE = 5, "A penalty waits for its reference price however long that takes."
     AFFIRM_WITHOUT_FEES = 5, "A side may affirm the digest of an instruction without the fees of other parties."
 

@@ -2,16 +2,25 @@
 
 import pytest
 
+from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.features.contracts.rows import ContractStatus
-from p2pledger.ledger.market.features.settlement.rows import Settlement
+from p2pledger.ledger.market.features.netting.cycles import CycleRow, Phase
+from p2pledger.ledger.market.features.settlement.fails.outages import Outages, Watch
+from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
+from p2pledger.ledger.market.features.settlement.rows import Settlement, expiry_ms
 from p2pledger.ledger.market.holdings.backlog import backlog_of
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.market.netting import NettingMode, SetNetting
+from p2pledger.primitives.text.dates import DAY_MS
 from tests.ledger.market import test_fails as fails
-from tests.ledger.market.market_world import CASH, SHARE, account, founded
+from tests.ledger.market.market_world import BOND, CASH, SHARE, account, founded
+from tests.ledger.market.netting import house
 from tests.ledger.market.test_contract_defaults import COSTLY, short_loan
 from tests.ledger.market.test_contracts import row_of
-from tests.ledger.market.trading import TODAY, at, calendar, offer, state
+from tests.ledger.market.test_penalty_blame import CHAIN, agreed, chain
+from tests.ledger.market.trading import TODAY, at, calendar, instruct, leg, offer, state
 
 
 def busy(world, until_ms, step_ms=60_000):
@@ -25,11 +34,29 @@ def flood(world, count, expires_ms):
         world.do([offer("bob", expires_ms=expires_ms) for _ in range(count)], "bob")
 
 
-def failing():
+def market(mode=NettingMode.GROSS):
     world = founded(due_per_block=1)
     setup = [calendar(), fails.RULES, fails.price("50"), fails.mandate(fails.ALICE), fails.mandate(fails.BOB)]
     world.do([*setup, Issue(CASH, fails.BOB, 50_100_000)], "operator", "sse", "alice", "bob", "icbc")
+    if mode is not NettingMode.GROSS:
+        world.do(SetNetting(account("operator"), "TARGET", mode), "operator")
+    return world
+
+
+def failing(mode=NettingMode.GROSS):
+    world = market(mode)
     return world, fails.sold(world)
+
+
+def delay(world, start_ms, end_ms):
+    """Keep all tasks that are due after ``start_ms`` waiting until ``end_ms``, with a block every 14 minutes."""
+    step_ms = 14 * 60_000
+    flood(world, (end_ms - start_ms) // step_ms + 3, start_ms)
+    busy(world, start_ms)
+    world.wait_until(start_ms + 1)
+    while world.now_ms < end_ms:
+        last_call_ms = at(world.now_ms // DAY_MS, 15, 59, 30)  # A pause across the cut-off would be an outage.
+        world.wait_until(min(world.now_ms + step_ms, last_call_ms if world.now_ms < last_call_ms else end_ms))
 
 
 @pytest.mark.parametrize(
@@ -50,6 +77,84 @@ def test_a_seller_whose_retry_waits_in_a_backlog_is_not_fined():
     world.do(Issue(SHARE, fails.ALICE, 9_000), "issuer", at_ms=at(TODAY, 15, 45))
     busy(world, at(TODAY + 1, 18))
     assert (fails.charges(world), state(world, trade).settlement) == ([], Settlement.SETTLED)
+
+
+@pytest.mark.parametrize(
+    ("mode", "end_ms"),
+    [(NettingMode.GROSS, at(TODAY + 1, 0, 30)), (NettingMode.BOTH, at(TODAY, 16, 30))],
+    ids=["first attempt after midnight", "cycle after the cut-off"],
+)
+def test_a_delayed_first_attempt_still_costs_its_day(mode, end_ms):
+    world, _ = failing(mode)
+    delay(world, at(TODAY, 13, 59), end_ms)
+    busy(world, at(TODAY + 1, 17), 1_000)
+    assert [each[:3] for each in fails.charges(world)] == [(day, fails.ALICE, 50_00) for day in (0, 1)]
+    assert not [row for kind in (Outages, Waiting, Watch) for row in world.books.rows(kind)]
+
+
+def test_a_cycle_that_confirms_after_the_cut_off_still_costs_its_day():
+    world, _ = failing(NettingMode.BOTH)
+    delay(world, at(TODAY, 13, 59), at(TODAY, 15, 59))
+    while next(world.books.rows(CycleRow))[1].phase is Phase.OPEN:
+        world.wait_until(world.now_ms + 1)
+    busy(world, at(TODAY, 18), 30_000)
+    assert [each[:3] for each in fails.charges(world)] == [(0, fails.ALICE, 50_00)]
+
+
+@pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0)])
+@pytest.mark.parametrize("mode", [NettingMode.GROSS, NettingMode.BOTH])
+def test_a_funded_chain_that_waits_in_a_backlog_settles_without_a_penalty(mode, order):
+    world = market(mode)
+    trades = agreed(world, chain(CHAIN, SHARE, 700), order)
+    delay(world, at(TODAY, 13, 59), at(TODAY, 16, 30))
+    busy(world, at(TODAY, 18), 1_000)
+    assert {(state(world, each).settlement, state(world, each).effective_day) for each in trades} == {
+        (Settlement.SETTLED, TODAY)
+    }
+    assert min(state(world, each).final.time_ms for each in trades) > at(TODAY, 16, 30)
+    assert not [*world.books.rows(Penalty), *world.books.rows(Waiting)]
+
+
+def test_a_receipt_due_in_the_last_minute_funds_a_chain_although_it_waits():
+    world = market()
+    world.do(calendar("LATE", settlement=16 * 60, cut_off=17 * 60), "operator")
+    trades = agreed(world, chain(CHAIN, SHARE, 700, ("LATE", "TARGET", "TARGET")))
+    delay(world, at(TODAY, 15, 59, 30), at(TODAY, 16, 10))
+    busy(world, at(TODAY, 18), 1_000)
+    assert ({state(world, each).settlement for each in trades}, [*world.books.rows(Penalty)]) == (
+        {Settlement.SETTLED},
+        [],
+    )
+
+
+def test_a_delayed_buyer_keeps_its_credit_where_cash_is_netted():
+    world = house.house(
+        NettingMode.CASH, due_per_block=1, alice={BOND: 10}, carol={CASH: 1_000}, bob={CASH: 10**6, BOND: 10**3}
+    )
+    house.join(world, "alice")
+    house.join(world, "carol", cap=1_000, cover={CASH: 1_000})
+    trade = house.trade(world, "alice", "carol", settle_day=TODAY + 1)
+    delay(world, at(TODAY + 1, 9, 59), at(TODAY + 1, 16, 30))
+    busy(world, at(TODAY + 1, 18), 1_000)
+    assert house.is_settled(world, trade)
+
+
+def test_an_expiry_that_waited_in_a_backlog_loses_no_day():
+    world = market()
+    alone = instruct("carol", [leg("carol", "bob", SHARE, 1)], "bob", calendar="TARGET")
+    world.do(alone, "carol")
+    last_ms = expiry_ms(require_calendar(world.books, "TARGET"), TODAY)
+    delay(world, last_ms - 120_000, last_ms + 20 * 60_000)
+    busy(world, last_ms + 7_200_000, 1_000)
+    assert (state(world, alone.id).is_open, [*world.books.rows(Outages)]) == (False, [])
+
+
+def test_a_backlog_does_not_stretch_a_short_outage_to_the_cut_off():
+    world, _ = failing()
+    flood(world, 20, at(TODAY, 13))
+    world.wait_until(at(TODAY, 14, 20))
+    busy(world, at(TODAY, 20), 600_000)
+    assert [day for day, *_ in fails.charges(world)] == [0]
 
 
 def test_an_outage_counts_although_the_catch_up_takes_many_blocks():

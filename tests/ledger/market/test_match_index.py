@@ -11,6 +11,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.responses.views import InstructionReasons
 from tests.ledger.market.market_world import CASH, account, founded
+from tests.ledger.market.test_fails import run
 from tests.ledger.market.test_servicing import told
 from tests.ledger.market.trading import affirm, dvp, instruct, leg, state
 
@@ -61,6 +62,22 @@ def test_strict_instructions_do_not_hide_a_tolerant_one():
     world.witnessed = True
     upload(world, "bob", [mine])
     assert state(world, mine.id).pair == tolerant.id
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_a_search_that_reaches_its_limit_continues_in_later_blocks(is_cancelled):
+    world = founded()
+    world.witnessed = False
+    tolerant, mine = side("alice", 907, tolerance=7), side("bob", 900, tolerance=7)
+    upload(world, "alice", [tolerant, *(side("alice", 905, tolerance=4) for _ in range(COUNT))])
+    world.witnessed = True
+    upload(world, "bob", [mine])
+    if is_cancelled:
+        world.do(Cancel(mine.id, account("bob")), "bob")
+    run(world, world.now_ms + 10_000)
+    assert state(world, mine.id).pair == (b"" if is_cancelled else tolerant.id)
+    assert world.version.count(Table.MATCHING) == COUNT + is_cancelled
+    assert world.version.count(Table.SHARED) == 0
 
 
 def test_the_search_agrees_with_comparing_everything_on_both_paths():

@@ -3,6 +3,9 @@
 Anybody can cause a backlog, so only a pause between blocks is an outage. The state has no time of the previous block.
 It needs none while each block runs all due tasks, because a late task then proves a pause since its due time. A row
 records the blocks only while due tasks are left over (rules version 5).
+
+The row is deleted with the backlog. A task must therefore look for pauses since its own due time only: an earlier
+backlog would look like a pause.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.schema.forms import Formed
 
-_MIN_PAUSE_MS: Final = 60_000
+MIN_PAUSE_MS: Final = 60_000
 _MAX_PAUSES: Final = 16
 
 
@@ -61,7 +64,7 @@ def note_block(books: Books, place: BlockContext, first_due_ms: int, next_due_ms
     pauses = [
         each
         for each in (*row.pauses, Pause(row.last_ms, place.time_ms))
-        if each.end_ms - max(each.start_ms, next_due_ms) > _MIN_PAUSE_MS
+        if each.end_ms - max(each.start_ms, next_due_ms) > MIN_PAUSE_MS
     ]
     pauses.sort(key=lambda each: each.start_ms - each.end_ms)
     books.put(Backlog, Backlog.key(), replace(row, last_ms=place.time_ms, pauses=tuple(pauses[:_MAX_PAUSES])))

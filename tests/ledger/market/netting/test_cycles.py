@@ -259,7 +259,7 @@ def test_sums_beyond_64_bits_fail_like_any_shortage() -> None:
     world = house()
     huge = [trade(world, "alice", "bob", U64_MAX, U64_MAX) for _ in range(2)]
     closed(world)
-    assert {state(world, each).reason for each in huge} == {"LACK"}
+    assert {state(world, each).reason for each in huge} == {"LACK", "MONY"}
 
 
 def test_times_follow_half_days_and_closed_days() -> None:

@@ -1,4 +1,6 @@
-"""A removal keeps committed units committed, and costs only the account at fault a penalty."""
+"""A removal keeps committed units committed, and passes the penalty along a chain."""
+
+from itertools import pairwise
 
 import pytest
 
@@ -7,10 +9,23 @@ from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penal
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.credit import CommitUnits, ReserveUnits
 from p2pledger.primitives.market.fails import EU_2017_389, SetFailRules
+from p2pledger.primitives.market.instructions import SetHold
+from p2pledger.primitives.market.netting import NettingMode
 from tests.ledger.market.credit_world import ALICE, BOB, SSE, figures
 from tests.ledger.market.market_world import BOND, CASH, account
-from tests.ledger.market.netting.house import NET, audited, house, is_settled, join, run, run_until, trade
-from tests.ledger.market.trading import TODAY, at
+from tests.ledger.market.netting.house import (
+    NET,
+    PEOPLE,
+    audited,
+    house,
+    is_settled,
+    join,
+    run,
+    run_until,
+    trade,
+    traded,
+)
+from tests.ledger.market.trading import TODAY, at, dvp
 from tests.ledger.market.walk.credit import recount_credit
 
 
@@ -53,17 +68,34 @@ def test_a_cycle_that_gathered_under_version_4_closes_under_version_5() -> None:
     assert (audited(world).removed, world.free("alice", BOND)) == (1, 7)
 
 
-@pytest.mark.parametrize(
-    ("bonds", "carol_cash", "bob_pays", "fined"),
-    [(0, 900, 900, {"alice"}), (10, 0, 900, {"carol"}), (10, 900, 950, {"bob"}), (0, 0, 900, {"alice", "carol"})],
-)
-def test_only_the_account_at_fault_in_a_chain_is_fined(
-    bonds: int, carol_cash: int, bob_pays: int, fined: set[str]
-) -> None:
-    world = house(alice={BOND: bonds}, carol={CASH: carol_cash})
+def fined(world) -> list[tuple[str, str]]:
+    names = {account(name): name for name in PEOPLE}
+    return sorted((names[row.debtor], names[row.creditor]) for _, row in world.books.rows(Penalty))
+
+
+def with_penalties(mode: NettingMode = NettingMode.BOTH, **holds):
+    world = house(mode, **holds)
     world.do(SetFailRules(SSE, NET, CASH, (account("auditor"),), EU_2017_389), "sse")
-    trade(world, "alice", "bob", 10, bob_pays)
-    trade(world, "bob", "carol", 10, 900)
+    return world
+
+
+@pytest.mark.parametrize("is_cash_first", [False, True])
+@pytest.mark.parametrize(("bonds", "cash"), [(0, 900), (10, 0)], ids=["first seller", "last buyer"])
+def test_middlemen_who_funded_their_nets_receive_the_penalty_that_they_pay(bonds, cash, is_cash_first) -> None:
+    world, links = with_penalties(alice={BOND: bonds}, dave={CASH: cash}), list(pairwise(PEOPLE[:4]))
+    world.do([traded(dvp(*link, 10, 900)[:: -1 if is_cash_first else 1]) for link in links], "sse")
     run(world)
-    assert audited(world).removed == 2
-    assert {penalty.debtor for _, penalty in world.books.rows(Penalty)} == set(map(account, fined))
+    assert audited(world).removed == 3
+    assert fined(world) == [link if cash else link[::-1] for link in links]
+
+
+@pytest.mark.parametrize("mode", [NettingMode.GROSS, NettingMode.BOTH])
+@pytest.mark.parametrize("is_held", [False, True], ids=["supplier short", "supplier's trade on hold"])
+def test_each_failing_seller_pays_its_own_buyer_in_any_mode(mode, is_held) -> None:
+    world = with_penalties(mode, alice={BOND: 10 * is_held}, bob={CASH: 1_000}, carol={CASH: 1_000})
+    supply = trade(world, "alice", "bob")
+    trade(world, "bob", "carol")
+    if is_held:
+        world.do(SetHold(supply, ALICE, True), "alice")
+    run(world, at(TODAY, 14))
+    assert fined(world) == [("alice", "bob"), ("bob", "carol")]

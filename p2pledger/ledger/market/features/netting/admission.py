@@ -246,7 +246,7 @@ def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
     if not cycle.row.due_ms:
         cycle.set_due(next_cycle_ms(books, require_calendar(books, market.name), 0, place.time_ms))
     cycle.save()
-    locked = as_locked(books, row, place.time_ms, Moment(place.height, place.time_ms))
+    locked = as_locked(books, row, place.as_of_ms, Moment(place.height, place.time_ms))
     mark_settled(books, place, identifier, locked, legs)
     return True
 

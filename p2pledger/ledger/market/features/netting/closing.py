@@ -18,7 +18,7 @@ the close. An idle market costs no work.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from itertools import groupby, islice
 from types import MappingProxyType
 from typing import Final
@@ -37,8 +37,7 @@ from p2pledger.ledger.market.features.netting.guarantees import renewed
 from p2pledger.ledger.market.features.netting.novation import Trade
 from p2pledger.ledger.market.features.netting.removal import remove, restore
 from p2pledger.ledger.market.features.settlement.closures import is_postponed, moved_on
-from p2pledger.ledger.market.features.settlement.fails.outages import note_delay
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
+from p2pledger.ledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
 from p2pledger.ledger.market.features.settlement.rows import NEVER, InstructionRow, Moment, legs_of, require_instruction
 from p2pledger.ledger.market.features.settlement.settling import LegRefused, fail_after_part, mark_settled, settle_due
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
@@ -72,6 +71,7 @@ def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
         return _advance(cycle)
     if market.mode is NettingMode.CASH:
         trade = Trade(reference, moved_on(books, row), legs_of(books, reference))
+        cycle.place = as_of_cut_off(books, place, market.name, row.due_ms)
         if close_out(books, place, market, trade) or settle_against_cap(cycle, trade):
             return row.leg_count
     return settle_due(books, place, reference)
@@ -112,7 +112,9 @@ def close_out_member(books: Books, place: BlockContext, reference: bytes) -> int
 def begin_closing(cycle: Cycle, due_ms: int) -> None:
     """Begins the close of an open cycle whose instructions are due at this time. The caller saves it."""
     place, due_ms = cycle.place, min(due_ms, U64_MAX)
-    cycle.row = replace(cycle.row, closing=Moment(place.height, place.time_ms), until_ms=max(due_ms, place.time_ms))
+    if cycle.market.mode is NettingMode.BOTH:
+        place = as_of_cut_off(cycle.books, place, cycle.market.name, due_ms)
+    cycle.row = replace(cycle.row, closing=Moment(place.height, place.as_of_ms), until_ms=max(due_ms, place.as_of_ms))
     cycle.set_due(max(1, min(due_ms, place.time_ms)))
     if cycle.market.mode is NettingMode.BOTH:
         cycle.row = replace(cycle.row, phase=Phase.GATHERING, cursor=due_ms.to_bytes(8, "big") + bytes(33))
@@ -248,8 +250,8 @@ def _confirm(cycle: Cycle) -> None:
         if entry.is_removed:
             row = replace(renewed(books, place, cycle.market, Trade(identifier, row, entry.legs)), due_kind=0, due_ms=0)
             note_delay(books, place, row.calendar, cycle.row.due_ms)
-            cycle.cost += fail_after_part(books, place, identifier, row, _refusal(cycle, entry))
-            _drop_penalties(cycle, identifier, entry.excused)
+            attempted = as_of_cut_off(books, place, row.calendar, cycle.row.closing.time_ms)
+            cycle.cost += fail_after_part(books, attempted, identifier, row, _refusal(cycle, entry))
         else:
             locked = as_locked(books, row, cycle.row.closing.time_ms, irrevocable)
             mark_settled(books, settled, identifier, locked, entry.legs)
@@ -257,15 +259,6 @@ def _confirm(cycle: Cycle) -> None:
         if cycle.is_spent:
             break
     cycle.row = replace(cycle.row, cursor=key)
-
-
-def _drop_penalties(cycle: Cycle, identifier: bytes, excused: Sequence[bytes]) -> None:
-    """Drop today's pending penalties of the excused accounts."""
-    books = cycle.books
-    day = require_calendar(books, cycle.market.name).day_of(cycle.place.time_ms)
-    for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))) if excused else ():
-        if penalty.status is PenaltyStatus.PENDING and penalty.debtor in excused:
-            books.put(Penalty, key, None)
 
 
 def _refusal(cycle: Cycle, entry: Entry) -> LegRefused:

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import IntEnum
 from itertools import islice
-from typing import Annotated, ClassVar, Final, TypeVar
+from typing import ClassVar, Final, TypeVar
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import allocated
@@ -35,7 +35,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.market.netting import NettingMode
-from p2pledger.primitives.schema.forms import since
 
 __all__ = [
     "PIECE",
@@ -138,10 +137,7 @@ class Net(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Entry(PartRow):
-    """Under a cycle and a rank: the legs that are netted. If it is removed, the giver of ``short_leg`` was short.
-
-    ``excused`` lists the accounts that lack units for it through no fault of their own.
-    """
+    """Under a cycle and a rank: the legs that are netted. If it is removed, the giver of ``short_leg`` was short."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 5
@@ -150,7 +146,6 @@ class Entry(PartRow):
     is_removed: bool = False
     short_leg: int = 0
     is_gridlocked: bool = False
-    excused: Annotated[tuple[bytes, ...], since(5)] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,8 @@ general problem is NP-hard, so beyond that the search stops after 24 attempts fo
 An excluded instruction is *gridlocked* if it depends on a removed one that in turn depends on it, directly or
 indirectly.
 
-An account is *excused* if it could have met its nets had no instruction been removed. It pays no penalty.
+A removal can leave both sides of the next trade in a chain short. The position for which step 1 removed that trade is
+then named, so the penalty passes along the chain as the shortfall did, and each middleman receives one and pays one.
 """
 
 from __future__ import annotations
@@ -19,12 +20,10 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.ledger.market.features.netting.admission import enter, novate_in, withdraw_promises
-from p2pledger.ledger.market.features.netting.cycles import STOPPED, Cycle, Entry, Phase, effect_of, rank_of
+from p2pledger.ledger.market.features.netting.cycles import Cycle, Entry, Phase, effect_of, rank_of
 from p2pledger.ledger.market.features.netting.novation import Trade, is_guaranteed
-from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.ledger.market.features.settlement.rows import require_instruction
-from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
@@ -113,36 +112,16 @@ def restore(cycle: Cycle) -> None:
             _bring_back(cycle, group)
             search = _Search(cycle)
         else:
-            position = search.first_short(search.effect(rank))
+            effect, leg = search.effect(rank), found.legs[found.short_leg]
+            position, cause = search.first_short(effect), leg.asset + leg.giver
             assert position is not None, "an instruction that lacks nothing fits"
+            if cycle.place.has(Gate.REMOVAL_NAMES_ITS_CAUSE):
+                position = search.first_short({cause: effect[cause]}) or position
             is_gridlocked = search.waits_for_itself(rank)
-            entry = Entry(found.legs, True, _leg_from(found, position), is_gridlocked)
-            if cycle.place.has(Gate.NO_KNOCK_ON_PENALTIES):
-                entry = _with_fault(cycle, entry, search.effect(rank))
-            cycle.put_entry(rank, entry)
+            cycle.put_entry(rank, Entry(found.legs, True, _leg_from(found, position), is_gridlocked))
             cycle.row = replace(cycle.row, gridlocked=cycle.row.gridlocked + is_gridlocked)
         if cycle.is_spent:
             return
-
-
-def _with_fault(cycle: Cycle, entry: Entry, effect: dict[bytes, int]) -> Entry:
-    """Return a removed entry with its excused accounts. Its short leg is that of an account at fault, if any."""
-    short = [position for position, amount in effect.items() if amount < 0 and cycle.room(position) + amount < 0]
-    unfunded = {position[16:] for position in effect if not _is_funded(cycle, position)}
-    unfunded.add(cycle.market.central_counterparty)  # It answers for the other side.
-    at_fault = [position for position in short if position[16:] in unfunded]
-    excused = tuple(dict.fromkeys(position[16:] for position in short if position[16:] not in unfunded))
-    return replace(entry, short_leg=_leg_from(entry, (at_fault or short)[0]), excused=excused)
-
-
-def _is_funded(cycle: Cycle, position: bytes) -> bool:
-    """Return whether a position could meet its net if nothing were removed. Nobody can fund a stopped asset."""
-    books, net, asset, account = cycle.books, cycle.net(position), position[:16], position[16:]
-    missing = net.removed_gives - net.removed_takes - cycle.room(position)
-    if missing > 0 and net.removed_takes:
-        for key, row in books.rows(CommitmentRow, CommitmentRow.prefix(account, asset)):
-            missing -= min(row.used, Position(account, asset, key[49:]).units(books, row))
-    return missing <= 0 or bool(require_asset(books, asset).flags & STOPPED)
 
 
 def _bring_back(cycle: Cycle, group: list[bytes]) -> None:

@@ -24,7 +24,7 @@ sync.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from p2pledger.ledger.books import Books
@@ -37,6 +37,7 @@ from p2pledger.ledger.market.features.settlement import match_index, matching
 from p2pledger.ledger.market.features.settlement.closures import has_more_time, moved_on
 from p2pledger.ledger.market.features.settlement.credit.usage import free_credit, use_commitments, use_limits
 from p2pledger.ledger.market.features.settlement.fails.outages import extended, note_delay
+from p2pledger.ledger.market.features.settlement.match_index import Search
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -57,6 +58,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     waiting_reason,
     with_due,
 )
+from p2pledger.ledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset, shortened
 from p2pledger.primitives.chain.versions import Gate
@@ -159,7 +161,7 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
     statement = statement_of(books, identifier, row)
     is_ordered = place.has(Gate.ORDERED_MATCHING)
     if is_ordered:
-        found = match_index.take_counterpart(books, statement)
+        found = match_index.take_counterpart(books, place, identifier, statement)
     elif (found := matching.find(books, statement)) is not None:
         matching.strike_counterpart(books, found, statement)
     if found is not None:
@@ -197,25 +199,60 @@ def schedule_reindexing(books: Books, place: BlockContext) -> None:
 
 
 def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: matches one instruction that waited at the upgrade, or moves it into the ordered index."""
+    """Scheduled task: matches one instruction that waited at the upgrade, or moves it into the ordered index.
+
+    Under the digest of two parties, it continues their searches instead.
+    """
+    if any(reference):
+        return _continue_search(books, place, reference)
     if (first := match_index.first_unindexed(books)) is None:
         return 1
     identifier, statement = first[0][32:], first[1]
     row = require_instruction(books, identifier)
     matching.strike(books, identifier, statement)
-    mark = books.mark()
-    try:
-        require_unexpelled(books, [row.by, row.counterparty])
-        is_barred = names_defaulter(books, place, identifier, row)
-        if (found := None if is_barred else match_index.take_counterpart(books, statement)) is not None:
-            _join(books, place, identifier, row, found)
-    except Refused:
-        books.back_to(mark)
-        found = None
-    if found is None:
+    if not _join_waiting(
+        books, place, identifier, row, lambda: match_index.take_counterpart(books, place, identifier, statement)
+    ):
         match_index.add(books, identifier, statement)
     schedule_reindexing(books, place)
     return row.leg_count
+
+
+def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
+    """One step of the first unfinished search of two parties. The cost is the legs, plus an eighth of a page."""
+    first = next(books.rows(Search, Search.prefix(parties)), None)
+    if first is None:
+        return 1
+    key, search = first
+    identifier, row = search.instruction, books.row(InstructionRow, search.instruction)
+    rest, cost = None, 1
+    if row is not None and row.is_open and row.matched is Matched.UNMATCHED:
+        statement, cost = statement_of(books, identifier, row), row.leg_count + matching.MOST_COUNTERPARTS // 8
+        found, rest = match_index.next_page(books, statement, search)
+        if found is not None and _join_waiting(books, place, identifier, row, lambda: found[0][32:]):
+            match_index.remove(books, found[0][32:], found[1])
+            match_index.remove(books, identifier, statement)
+            rest = None
+    books.put(Search, key, rest)
+    if any(books.rows(Search, Search.prefix(parties))):
+        match_index.schedule_search(books, place, parties)
+    return cost
+
+
+def _join_waiting(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, find: Callable[[], bytes | None]
+) -> bool:
+    """Match an instruction that has waited with the result of ``find``, unless a rule forbids it now."""
+    mark = books.mark()
+    try:
+        require_unexpelled(books, [row.by, row.counterparty])
+        if names_defaulter(books, place, identifier, row) or (found := find()) is None:
+            return False
+        _join(books, place, identifier, row, found)
+    except Refused:
+        books.back_to(mark)
+        return False
+    return True
 
 
 def _without_authority(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
@@ -329,7 +366,9 @@ def expire_instruction(books: Books, place: BlockContext, reference: bytes) -> i
     if row is None or not row.is_open or row.matched is Matched.MATCHED or has_more_time(books, place, reference, row):
         return 1
     if place.has(Gate.NO_FAULT_NO_PENALTY):
-        note_delay(books, place, row.calendar, row.expires_ms)
+        # A late first run has noted its own delay, which may have been a backlog.
+        was_late = row.due_ms - row.expires_ms > MIN_PAUSE_MS
+        note_delay(books, place, row.calendar, row.due_ms if was_late else row.expires_ms)
         later = extended(books, row)
         # This block may have been proposed during an outage. Only the time of the next one shows that.
         if later.expires_ms >= place.time_ms or row.due_ms == row.expires_ms + 1:

@@ -34,6 +34,7 @@ from p2pledger.ledger.market.features.settlement.fails.settings import CategoryR
 from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
 from p2pledger.ledger.market.features.settlement.invariants import check_settlement
 from p2pledger.ledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
+from p2pledger.ledger.market.features.settlement.match_index import Search
 from p2pledger.ledger.market.features.settlement.matching import Statement
 from p2pledger.ledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -57,7 +58,7 @@ _AFTER_KEY: Final = Blob("after", 0, PART_KEY_WIDTH)
 SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
-        *(InstructionRow, LegRow, AffirmationRow, Statement, MarketClaim, LateLeg),
+        *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg),
         *(LimitRow, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
     ),

@@ -12,6 +12,9 @@ outward, and usually ends at the first row.
 
 A counterpart with the same reference wins, then the nearest cash amount.
 
+A search that reaches its limit of comparisons without a match continues as a scheduled task, which reads all candidates
+in key order and takes the first match. Two parties get one page a second, so they cannot cause a backlog with it.
+
 The core searches the same rows in the same order (``native/market/matching.c``): keep both in sync.
 """
 
@@ -19,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Final
+from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.settlement.matching import (
@@ -28,19 +31,36 @@ from p2pledger.ledger.market.features.settlement.matching import (
     MOST_NEIGHBOURS,
     Statement,
 )
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.codec import U64_MAX, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 
 MARKER: Final = b"\xff" * 4
 """Sorts the index after the rows that earlier rules versions wrote under whole digests."""
 MAX_SIMILAR: Final = 8
 """Rows of one reference, or of equal terms, that are compared to name a mismatch."""
+_PAGE_INTERVAL_MS: Final = 1_000
 _NO_REFERENCE: Final = bytes(4)
 _ANY_REFERENCE: Final = b"\xff" * 4
 
 _Row = tuple[bytes, Statement]
 _Match = tuple[int, bytes, Statement]
 """The sum of the cash differences, the instruction and its statement."""
+
+
+@dataclass(frozen=True, slots=True)
+class Search(PartRow):
+    """Under the digest of its parties and an instruction: an unfinished search, in one of ``_groups``, after a key."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 46
+
+    instruction: bytes
+    group: int = 0
+    after: bytes = b""
 
 
 def _parties(statement: Statement, *, reverse: bool) -> bytes:
@@ -82,22 +102,49 @@ def remove(books: Books, identifier: bytes, statement: Statement) -> None:
         books.put(Statement, key, None)
 
 
-def take_counterpart(books: Books, mine: Statement) -> bytes | None:
-    """Remove the best matching instruction of the counterparty from the index and return it, if there is one."""
+def _groups(mine: Statement) -> tuple[bytes, bytes]:
+    """Return the prefixes under which a counterpart can wait, the preferred one first."""
     parties, terms = _parties(mine, reverse=True), _terms(mine)
-    best = _search(books, parties + _reference(mine) + terms, mine, None)
-    if not mine.reference:
-        best = _search(books, parties + _ANY_REFERENCE + terms, mine, best)
-    elif best is None:
-        best = _search(books, parties + _NO_REFERENCE + terms, mine, None)
-    if best is None:
-        return None
-    remove(books, best[1], best[2])
-    return best[1]
+    return parties + _reference(mine) + terms, parties + (_NO_REFERENCE if mine.reference else _ANY_REFERENCE) + terms
 
 
-def _search(books: Books, group: bytes, mine: Statement, best: _Match | None) -> _Match | None:
-    """Return a nearer match than ``best`` under this prefix, else ``best``.
+def take_counterpart(books: Books, place: BlockContext, identifier: bytes, mine: Statement) -> bytes | None:
+    """Remove the best matching instruction of the counterparty from the index and return it, if one is found.
+
+    Otherwise schedule the rest of the search, if candidates may be left.
+    """
+    best, is_unfinished = None, False
+    for group in _groups(mine):
+        if best is None or not mine.reference:
+            best, compared = _search(books, group, mine, best)
+            is_unfinished |= compared >= MOST_COUNTERPARTS
+    if best is not None:
+        remove(books, best[1], best[2])
+        return best[1]
+    if is_unfinished:
+        parties = mine.parties_digest()
+        if not any(books.rows(Search, Search.prefix(parties))):
+            schedule_search(books, place, parties)
+        books.put(Search, Search.key(parties, identifier), Search(identifier))
+    return None
+
+
+def schedule_search(books: Books, place: BlockContext, parties: bytes) -> None:
+    schedule(books, place.time_ms + _PAGE_INTERVAL_MS, DueKind.REINDEX_UNMATCHED, parties)
+
+
+def next_page(books: Books, mine: Statement, search: Search) -> tuple[_Row | None, Search | None]:
+    """Return the first match among a search's next candidates, and the search after them; None at its end."""
+    rows = books.rows(Statement, _groups(mine)[search.group], search.after or None)
+    for compared, (key, other) in enumerate(rows, 1):
+        is_match = all(mine.agrees(other, field.name) for field in MATCHING_FIELDS)
+        if is_match or compared == MOST_COUNTERPARTS:
+            return (key, other) if is_match else None, Search(search.instruction, search.group, key)
+    return None, None if search.group else Search(search.instruction, 1)
+
+
+def _search(books: Books, group: bytes, mine: Statement, best: _Match | None) -> tuple[_Match | None, int]:
+    """Return a nearer match than ``best`` under this prefix, else ``best``, and the number of comparisons.
 
     After ``MOST_COUNTERPARTS`` comparisons, each further class and direction gets one.
     """
@@ -118,7 +165,7 @@ def _search(books: Books, group: bytes, mine: Statement, best: _Match | None) ->
                 compared += 1
                 if compared >= MOST_COUNTERPARTS:
                     break
-    return best
+    return best, compared
 
 
 def _upward(books: Books, band: bytes, low: int) -> Iterator[_Row]:

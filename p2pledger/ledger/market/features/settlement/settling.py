@@ -22,8 +22,8 @@ for parts, penalties, retries within the day and outages.
 The core settles unlocked instructions that pass validation, on the same rows (``native/market/settlement.c``): keep
 both in sync.
 
-The cut-off is enforced by block time: an automatic attempt after the day's cut-off, because no block was made earlier
-or the queue was long, is late like any other.
+The cut-off is enforced by block time: an automatic attempt after the day's cut-off is late like any other. From rules
+version 5 on, an attempt that only waited in a backlog is judged as of that cut-off (``BlockContext.as_of_ms``).
 """
 
 from __future__ import annotations
@@ -44,6 +44,7 @@ from p2pledger.ledger.market.features.settlement.agreement import close
 from p2pledger.ledger.market.features.settlement.closures import is_postponed, moved_on
 from p2pledger.ledger.market.features.settlement.credit.usage import draw_commitments, free_credit
 from p2pledger.ledger.market.features.settlement.fails.outages import (
+    as_of_cut_off,
     extended,
     note_delay,
     start_watch,
@@ -126,14 +127,14 @@ def _require_ready(place: BlockContext, row: InstructionRow) -> None:
         raise Refused(Reason.NOT_MATCHED, f"{row.affirmed} of {row.participants} have affirmed")
     if row.holds:
         raise Refused(Reason.ON_HOLD)
-    if place.time_ms > row.expires_ms:
+    if place.as_of_ms > row.expires_ms:
         raise Refused(Reason.LATE, f"{EXPIRY_BUSINESS_DAYS} business days after the settlement day")
 
 
 def _locked_day(calendar: CalendarRow, row: InstructionRow, place: BlockContext) -> int:
     """The day on which what is locked now settles: its own; a later one where that has passed or became a holiday."""
-    day = max(row.effective_day, calendar.day_of(place.time_ms))
-    return settlement_day(calendar, calendar.business_day_from(day), place.time_ms, place.rules_version)
+    day = max(row.effective_day, calendar.day_of(place.as_of_ms))
+    return settlement_day(calendar, calendar.business_day_from(day), place.as_of_ms, place.rules_version)
 
 
 def _judged(books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
@@ -388,33 +389,15 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
     refusal = _attempt(books, place, reference, row)
     if refusal is not None:  # Only then, because the core settles without noting delays.
         note_delay(books, place, row.calendar, row.due_ms)
-        later = _after_backlog(books, place, reference, extended(books, row))
-        if row.expires_ms < place.time_ms <= later.expires_ms:
+        place = place if row.is_locked else as_of_cut_off(books, place, row.calendar, row.due_ms)
+        later = extended(books, row)
+        if row.due_ms <= later.expires_ms < place.as_of_ms and not row.is_locked and backlog_of(books) is not None:
+            later = with_another_day(require_calendar(books, row.calendar), place, later)  # The task was parked.
+        if place.cut_off_ms or row.expires_ms < place.time_ms <= later.expires_ms:
             row, refusal = later, _attempt(books, place, reference, later)
     if refusal is None:
         return row.leg_count
     return row.leg_count + fail_after_part(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
-
-
-def _after_backlog(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
-    """Judge an attempt that a backlog carried past its cut-off as if it were punctual, without settling.
-
-    A side that is short on the same day gets its penalty, and a funded instruction does not expire.
-    """
-    if row.is_locked or backlog_of(books) is None:
-        return row
-    calendar = require_calendar(books, row.calendar)
-    day = open_day(calendar, row.due_ms)
-    if day is None or place.time_ms <= calendar.cut_off_ms(day):
-        return row
-    mark, punctual = books.mark(), replace(place, time_ms=row.due_ms)
-    refusal = _attempt(books, punctual, identifier, row)
-    books.back_to(mark)
-    if refusal is None:
-        return with_another_day(calendar, place, row) if row.expires_ms < place.time_ms else row
-    if refusal.reason is not Reason.TOO_EARLY and calendar.day_of(place.time_ms) == day:
-        note_fail(books, punctual, identifier, row, _short_at(refusal))
-    return row
 
 
 def _attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
@@ -468,6 +451,8 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
     """
     reason, rule = _iso_reason(refusal), shortened(refusal.rule)
     row, calendar = extended(books, row), require_calendar(books, row.calendar)
+    if place.cut_off_ms:
+        place = replace(place, time_ms=place.cut_off_ms)  # No units move from here on.
     if row.is_locked:
         if not _is_whole(books, identifier):
             _give_back(books, place, identifier)

@@ -14,8 +14,9 @@ from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
+from p2pledger.ledger.market.features.settlement.fails.settings import open_day
 from p2pledger.ledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow
-from p2pledger.ledger.market.holdings.backlog import backlog_of, pauses_since
+from p2pledger.ledger.market.holdings.backlog import MIN_PAUSE_MS, backlog_of, pauses_since
 from p2pledger.ledger.market.holdings.due import DueKind, is_scheduled, schedule
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
@@ -102,26 +103,41 @@ def with_another_day(calendar: CalendarRow, place: BlockContext, row: Instructio
     return replace(row, expires_ms=max(row.expires_ms, min(calendar.cut_off_ms(day), U64_MAX - 1)))
 
 
+def as_of_cut_off(books: Books, place: BlockContext, name: str, due_ms: int) -> BlockContext:
+    """Return the context of a settlement task that was due at ``due_ms``, with the cut-off that it missed, if any.
+
+    Anybody can cause a backlog, so it must neither make a funded trade fail nor spare a failing one its penalty.
+    """
+    if (backlog := backlog_of(books)) is not None:
+        calendar = require_calendar(books, name)
+        if (day := open_day(calendar, due_ms)) is not None:
+            cut_off_ms = calendar.cut_off_ms(day)
+            if backlog.first_ms <= cut_off_ms < place.time_ms:
+                return replace(place, cut_off_ms=cut_off_ms)
+    return place
+
+
 def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> bool:
     """Record the days that a calendar lost, if blocks paused since ``due_ms``. Return whether it lost any.
 
     A short pause across the cut-off counts too: the task might have funded another trade.
     """
-    if not place.has(Gate.NO_FAULT_NO_PENALTY) or place.time_ms - due_ms <= _MINUTE_MS:
+    if not place.has(Gate.NO_FAULT_NO_PENALTY) or place.time_ms - due_ms <= MIN_PAUSE_MS:
         return False
-    calendar = require_calendar(books, name)
+    calendar, has_lost = require_calendar(books, name), False
     cut_off_ms = calendar.cut_off_ms(calendar.day_of(due_ms))
-    starts = [
-        each.start_ms
-        for each in pauses_since(books, place, due_ms, _MINUTE_MS)
-        if each.end_ms - each.start_ms > MAX_DELAY_MS or each.start_ms + _MINUTE_MS <= cut_off_ms < each.end_ms
-    ]
-    if not starts:
-        return False
-    first, today = calendar.day_of(starts[0]), calendar.day_of(place.time_ms)
-    last = today if place.time_ms > calendar.cut_off_ms(today) - WATCHED_MS + MAX_DELAY_MS else today - 1
-    if last < first:
-        return False
+    for pause in pauses_since(books, place, due_ms, MIN_PAUSE_MS):
+        if pause.end_ms - pause.start_ms > MAX_DELAY_MS or pause.start_ms + MIN_PAUSE_MS <= cut_off_ms < pause.end_ms:
+            first, last = calendar.day_of(pause.start_ms), calendar.day_of(pause.end_ms)
+            if pause.end_ms <= calendar.cut_off_ms(last) - WATCHED_MS + MAX_DELAY_MS:
+                last -= 1
+            if first <= last:
+                _add_outage(books, calendar, first, last)
+                has_lost = True
+    return has_lost
+
+
+def _add_outage(books: Books, calendar: CalendarRow, first: int, last: int) -> None:
     kept = []
     for each in _outages_of(books, calendar):
         if each.first_day > last + 1 or each.last_day < first - 1:
@@ -129,8 +145,7 @@ def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> boo
         else:
             first, last = min(first, each.first_day), max(last, each.last_day)
     periods = sorted([*kept, Outage(max(0, first), max(0, last))], key=lambda each: each.first_day)
-    books.put(Outages, Outages.key(calendar_key(name)), Outages(tuple(periods[-_MAX_OUTAGES:])))
-    return True
+    books.put(Outages, Outages.key(calendar_key(calendar.name)), Outages(tuple(periods[-_MAX_OUTAGES:])))
 
 
 def _watch_id(calendar: CalendarRow, day: int) -> bytes:

@@ -10,8 +10,10 @@ from p2pledger.ledger.market.conditions.markets import MarketRow, market_of, mem
 from p2pledger.ledger.market.features.settlement.fails.waiting import MAX_SAMPLED, Waiting, holding_id, queue_heads
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, put_instruction, with_due
 from p2pledger.ledger.market.features.settlement.settling import settle_instruction
-from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.ledger.market.holdings.backlog import backlog_of
+from p2pledger.ledger.market.holdings.due import DueKind, is_scheduled, schedule
 from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode
 
 
@@ -22,12 +24,22 @@ def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
     """
     heads = list(islice(queue_heads(books, reference), MAX_SAMPLED))
     for cost, (key, waiting) in enumerate(heads, 1):
-        is_outdated = place.time_ms > waiting.until_ms
+        at = _as_of(books, place, reference, waiting.until_ms)
+        is_outdated = at.as_of_ms > waiting.until_ms
         if is_outdated or waiting.is_funded(books):
             books.put(Waiting, key, None)
-            schedule(books, place.time_ms, DueKind.RETRY_FUNDED, reference)
-            return cost if is_outdated else cost + _retry(books, place, waiting.instruction)
+            schedule(books, at.as_of_ms, DueKind.RETRY_FUNDED, reference)
+            return cost if is_outdated else cost + _retry(books, at, waiting.instruction)
     return max(1, len(heads))
+
+
+def _as_of(books: Books, place: BlockContext, holding: bytes, until_ms: int) -> BlockContext:
+    """In a backlog, a list stays valid until the queue reaches the task that deletes it."""
+    backlog = backlog_of(books)
+    if backlog is None or not backlog.first_ms <= until_ms < place.time_ms:
+        return place
+    is_valid = is_scheduled(books, until_ms + 1, DueKind.RETRY_FUNDED, holding)
+    return replace(place, cut_off_ms=until_ms) if is_valid else place
 
 
 def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
@@ -37,8 +49,8 @@ def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
     legs, market = legs_of(books, identifier), market_of(books, row.calendar)
     if market is None or market.mode is not NettingMode.BOTH:
         # RECYCLE sorts before RETRY_FUNDED, so the attempt precedes the checks that are scheduled here.
-        if row.due_ms > place.time_ms:
-            put_instruction(books, identifier, with_due(books, identifier, row, DueKind.RECYCLE, place.time_ms))
+        if row.due_ms > place.as_of_ms:
+            put_instruction(books, identifier, with_due(books, identifier, row, DueKind.RECYCLE, place.as_of_ms))
     elif _may_settle_gross(books, market, legs):
         # A RECYCLE task would close a cycle. A failed gross attempt blames nobody, since only nets need funding here.
         mark = books.mark()
@@ -47,7 +59,7 @@ def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
         except Refused:
             books.back_to(mark)
     for holding in dict.fromkeys(holding_id(leg.asset, leg.taker) for leg in legs):
-        schedule(books, place.time_ms, DueKind.RETRY_FUNDED, holding)
+        schedule(books, place.as_of_ms, DueKind.RETRY_FUNDED, holding)
     return len(legs)
 
 

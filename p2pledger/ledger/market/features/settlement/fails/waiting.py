@@ -6,7 +6,8 @@ checks one holding. It is scheduled
 * after the failed attempt, so that it runs when the instructions due at the same time have settled;
 * by a retry, for the holdings that the retry may credit, so that a chain settles link by link;
 * at the end of a block, for the funded ones among a bounded sample of the listed holdings;
-* a minute before the cut-off, for holdings that the samples missed, and after it, to delete the rows.
+* a minute before the cut-off, for holdings that the samples missed;
+* at the cut-off, for receipts that waited in a backlog, and after it, to delete the rows.
 
 No movement of units reads these rows, so the bulk path is unaffected.
 """
@@ -111,7 +112,7 @@ def _add(books: Books, place: BlockContext, identifier: bytes, leg: LegRow, need
     holding, until_ms = holding_id(leg.asset, leg.giver), min(until_ms, U64_MAX - 1)
     key = Waiting.key(holding, until_ms.to_bytes(8, "big"), needed.to_bytes(8, "big"), identifier)
     books.put(Waiting, key, Waiting(identifier, leg.asset, leg.giver, needed, until_ms))
-    for time_ms in (place.time_ms, max(place.time_ms, until_ms - _LAST_CHECK_MS), until_ms + 1):
+    for time_ms in (place.time_ms, max(place.time_ms, until_ms - _LAST_CHECK_MS), until_ms, until_ms + 1):
         schedule(books, time_ms, DueKind.RETRY_FUNDED, holding)
 
 
