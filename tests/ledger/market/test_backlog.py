@@ -1,5 +1,7 @@
 """A backlog of scheduled tasks is no outage, and costs a party that has its units nothing."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.ledger.market.conditions.calendars import require_calendar
@@ -131,12 +133,24 @@ def test_a_delayed_buyer_keeps_its_credit_where_cash_is_netted():
     world = house.house(
         NettingMode.CASH, due_per_block=1, alice={BOND: 10}, carol={CASH: 1_000}, bob={CASH: 10**6, BOND: 10**3}
     )
+    world.do(replace(fails.RULES, by=house.SSE, calendar=house.NET), "sse")
     house.join(world, "alice")
     house.join(world, "carol", cap=1_000, cover={CASH: 1_000})
     trade = house.trade(world, "alice", "carol", settle_day=TODAY + 1)
     delay(world, at(TODAY + 1, 9, 59), at(TODAY + 1, 16, 30))
     busy(world, at(TODAY + 1, 18), 1_000)
     assert house.is_settled(world, trade)
+
+
+def test_without_rules_for_fails_a_delayed_last_attempt_gets_another_day():
+    world = founded(due_per_block=1)
+    world.do(calendar(), "operator")
+    trade, last_day = fails.sold(world, 2_000, 10), TODAY + 28
+    busy(world, at(last_day, 13))
+    world.do(Issue(SHARE, fails.ALICE, 1_000), "issuer", at_ms=at(last_day, 13))
+    delay(world, at(last_day, 13, 59), at(last_day, 16, 30))
+    busy(world, at(last_day + 1, 18), 1_000)
+    assert state(world, trade).final.time_ms == at(last_day + 1, 14)
 
 
 def test_an_expiry_that_waited_in_a_backlog_loses_no_day():

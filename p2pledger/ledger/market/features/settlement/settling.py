@@ -23,7 +23,8 @@ The core settles unlocked instructions that pass validation, on the same rows (`
 both in sync.
 
 The cut-off is enforced by block time: an automatic attempt after the day's cut-off is late like any other. From rules
-version 5 on, an attempt that only waited in a backlog is judged as of that cut-off (``BlockContext.as_of_ms``).
+version 5 on, in a market with rules for fails, an attempt that only waited in a backlog is judged as of that cut-off
+(``BlockContext.as_of_ms``).
 """
 
 from __future__ import annotations
@@ -392,7 +393,7 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
         place = place if row.is_locked else as_of_cut_off(books, place, row.calendar, row.due_ms)
         later = extended(books, row)
         if row.due_ms <= later.expires_ms < place.as_of_ms and not row.is_locked and backlog_of(books) is not None:
-            later = with_another_day(require_calendar(books, row.calendar), place, later)  # The task was parked.
+            later = with_another_day(require_calendar(books, row.calendar), place, later)  # It had no chance.
         if place.cut_off_ms or row.expires_ms < place.time_ms <= later.expires_ms:
             row, refusal = later, _attempt(books, place, reference, later)
     if refusal is None:

@@ -14,7 +14,7 @@ from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
-from p2pledger.ledger.market.features.settlement.fails.settings import open_day
+from p2pledger.ledger.market.features.settlement.fails.settings import fail_rules_of, open_day
 from p2pledger.ledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow
 from p2pledger.ledger.market.holdings.backlog import MIN_PAUSE_MS, backlog_of, pauses_since
 from p2pledger.ledger.market.holdings.due import DueKind, is_scheduled, schedule
@@ -106,9 +106,9 @@ def with_another_day(calendar: CalendarRow, place: BlockContext, row: Instructio
 def as_of_cut_off(books: Books, place: BlockContext, name: str, due_ms: int) -> BlockContext:
     """Return the context of a settlement task that was due at ``due_ms``, with the cut-off that it missed, if any.
 
-    Anybody can cause a backlog, so it must neither make a funded trade fail nor spare a failing one its penalty.
+    Anybody can cause a backlog, so it must not decide who pays a penalty. Without penalties the cut-off stays strict.
     """
-    if (backlog := backlog_of(books)) is not None:
+    if (backlog := backlog_of(books)) is not None and fail_rules_of(books, name) is not None:
         calendar = require_calendar(books, name)
         if (day := open_day(calendar, due_ms)) is not None:
             cut_off_ms = calendar.cut_off_ms(day)
