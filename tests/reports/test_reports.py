@@ -44,9 +44,9 @@ def test_a_venue_is_told_by_the_first_outcome(market: Market) -> None:
     first = market.lines("report", "venues")[0]
     entered, settled = (time_of_text(step["time"]) for step in market.lines("audit", "trail", "=A-1"))
     assert (settled - entered) / 1_000 <= first["p50_s"] < 60
-    assert first["measured"] == 2
-    assert first["p99_s"] == pytest.approx(DAY_S, abs=600)  # It settled only a day after that.
-    assert (first["due_p50_s"], first["due_p99_s"]) == (0, pytest.approx(DAY_S / 2, abs=600))
+    assert first["measured"] == 1  # The failure has the time of its block, which the clocks skipped.
+    assert first["p99_s"] == pytest.approx(DAY_S / 2, abs=600)  # It settled only a day after that.
+    assert (first["due_p50_s"], first["due_p99_s"]) == (0, pytest.approx(0, abs=1))
 
 
 def test_fails_of_a_moment_and_of_a_period(market: Market) -> None:
