@@ -49,6 +49,8 @@ PRUNED_FORMAT: Final = 2
 """Of a file that does not begin at the genesis (``pruning.py``)."""
 CHECKPOINT_PAGES: int = 1000
 """The log is copied into the file when it has grown to this (4 MiB). The crash tests set it small."""
+_PAGE_BYTES: Final = 4_096
+"""SQLite's default, which these files have."""
 _ROWS: Final = 8
 """Rows that one statement writes at most: statements of few lengths stay prepared."""
 
@@ -324,6 +326,15 @@ def _is_empty(path: Path) -> bool:
     return not path.exists() or path.stat().st_size == 0
 
 
+def _is_unfinished(path: Path) -> bool:
+    """Whether only the first page was being written, which may be torn. SQLite rolls it back when it may write.
+
+    That write is the only one under a rollback journal: it switches the new file to its write-ahead log.
+    """
+    journal, log = (path.with_name(path.name + suffix) for suffix in ("-journal", "-wal"))
+    return journal.exists() and not log.exists() and path.stat().st_size <= _PAGE_BYTES
+
+
 def drop_stray_log(directory: Path, kind: FileKind) -> None:
     """Remove the log of a file that is gone: SQLite must not apply it to a new one."""
     with translated(kind.name):
@@ -338,7 +349,7 @@ def is_present(directory: Path, kind: FileKind) -> bool:
     The caller holds the directory. Nothing is written.
     """
     with translated(kind.name):
-        if _is_empty(directory / kind.name):
+        if _is_empty(directory / kind.name) or _is_unfinished(directory / kind.name):
             return False
     with translated(kind.name), closing(sqlite3.connect(_reading_uri(directory, kind), uri=True)) as probe:
         probe.execute("PRAGMA locking_mode = EXCLUSIVE")
