@@ -41,12 +41,14 @@ typedef struct {
 INLINE void check_within(const fe *a, double bound)
 {
 #ifdef P2L_DEBUG
+    /* On whole vectors: lane by lane, this check took most of the time of a sanitized build. Up to 2^51, adding
+     * TO_INTEGER rounds to an integer. */
+    word good = WORD_CONSTANT(-1);
     for (int i = 0; i < 5; i++) {
-        double lanes[LANES];
-        memcpy(lanes, &a->limb[i], sizeof lanes);
-        for (int lane = 0; lane < LANES; lane++)
-            assert(lanes[lane] <= bound && lanes[lane] >= -bound && lanes[lane] == (double)(int64_t)lanes[lane]);
+        const real limb = a->limb[i];
+        good &= (limb <= bound) & (limb >= -bound) & (limb + 0x1.8p52 - 0x1.8p52 == limb);
     }
+    assert(lanes_zero(good) == 0);
 #else
     (void)a, (void)bound;
 #endif
