@@ -21,12 +21,17 @@ def is_core_required() -> bool:
     return os.environ.get("P2PLEDGER_REQUIRE_CORE", "0") not in ("", "0")
 
 
-def copy_sources(target: Path) -> Path:
-    """What an installation needs, without anything that was built here."""
+def copy_sources(target: Path, *, for_compiler: bool = True) -> Path:
+    """What an installation needs, without anything that was built here.
+
+    Where the C compiler is going to fail, Cython gets an empty module: translating the real one takes many seconds.
+    """
     built = shutil.ignore_patterns("*.so", "_core.c", "__pycache__")
     shutil.copytree(REPOSITORY / "p2pledger", target / "p2pledger", ignore=built)
     for name in ("pyproject.toml", "setup.py", "LICENSE"):
         shutil.copy(REPOSITORY / name, target)
+    if not for_compiler:
+        (target / "p2pledger" / "_core.pyx").write_text("# cython: language_level=3\n")
     return target
 
 
@@ -45,12 +50,13 @@ def test_the_compiled_core_carries_no_debug_data() -> None:
 def test_a_required_core_that_cannot_be_built_is_an_error(tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "setup.py", "build_ext", "--build-lib", "lib", "--build-temp", "temp"],
-        cwd=copy_sources(tmp_path),
+        cwd=copy_sources(tmp_path, for_compiler=False),
         env={**os.environ, "CC": "/bin/false", "P2PLEDGER_REQUIRE_CORE": "1"},
         capture_output=True,
         text=True,
     )
     assert done.returncode != 0, done.stdout + done.stderr
+    assert "/bin/false" in done.stderr.splitlines()[-1]
 
 
 def test_scenarios_and_the_explorer_are_installed_with_the_package(tmp_path: Path) -> None:
@@ -81,7 +87,7 @@ def install(python: Path, what: Path | str, **more: str) -> str:
     kept = {name: value for name, value in os.environ.items() if name not in ("P2PLEDGER_REQUIRE_CORE", "PYTHONPATH")}
     done = subprocess.run(
         [python, "-m", "pip", "install", "--verbose", "--no-index", "--no-deps", "--no-build-isolation",
-         "--ignore-installed", "--disable-pip-version-check", what],
+         "--no-compile", "--ignore-installed", "--disable-pip-version-check", what],
         env={**kept, **more},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -108,7 +114,7 @@ def examples(page: str) -> list[str]:
 def test_without_a_compiler_it_installs_and_says_that_it_runs_the_reference_core(tmp_path: Path) -> None:
     python = environment(tmp_path / "environment")
     (tmp_path / "source").mkdir()
-    said = install(python, copy_sources(tmp_path / "source"), CC="/bin/false")
+    said = install(python, copy_sources(tmp_path / "source", for_compiler=False), CC="/bin/false")
     assert "REFERENCE CORE" in said
     assert list((libraries_of(tmp_path / "environment") / "p2pledger").glob("_core.*.so")) == []
     assert "reference core" in run(python, "-m", "p2pledger", "version").lower()
@@ -138,7 +144,7 @@ def test_from_a_wheel_the_examples_have_types_and_the_first_one_runs(tmp_path: P
 
 def test_from_a_git_url_the_first_example_runs_too(tmp_path: Path) -> None:
     (tmp_path / "source").mkdir()
-    source = copy_sources(tmp_path / "source")
+    source = copy_sources(tmp_path / "source", for_compiler=False)
     git = ["git", "-C", str(source), "-c", "user.name=nobody", "-c", "user.email=nobody@localhost"]
     for command in (["init", "--quiet"], ["add", "."], ["commit", "--quiet", "--message", "as it is"]):
         subprocess.run([*git, *command], check=True)

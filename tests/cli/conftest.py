@@ -54,7 +54,7 @@ def _cluster(directory: Path, *more: str) -> Iterator[tuple[str, str]]:
     from p2pledger.cli.app import app
 
     options = ("--directory", str(directory))
-    runner = CliRunner()
+    runner, app = CliRunner(), narrowed(app, ["cluster"])
     up = runner.invoke(
         app,
         ["cluster", "up", "--detach", "--no-explorer", "-n", "2", "--seed", "7", *more, *options],

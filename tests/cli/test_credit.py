@@ -22,7 +22,9 @@ MONEY = "CNY@ICBC"
 def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     """Three validators, of which the third is a venue."""
     options = ("--directory", str(tmp_path_factory.mktemp("credit") / "cluster"))
-    up = CliRunner().invoke(app, ["cluster", "up", "--detach", "-n", "3", "--seed", "7", *options], env=environment())
+    up = CliRunner().invoke(
+        app, ["cluster", "up", "--detach", "--no-explorer", "-n", "3", "--seed", "7", *options], env=environment()
+    )
     assert up.exit_code == 0, up.stderr
     yield options
     CliRunner().invoke(app, ["cluster", "down", *options], env=environment())

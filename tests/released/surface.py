@@ -139,6 +139,7 @@ def walk_commands(command: Any, path: str, parent: Any = None) -> Iterator[tuple
         yield from walk_commands(command.get_command(context, name), f"{path} {name}".strip(), context)
 
 
+@cache
 def spoken(package: Path) -> dict[str, list[str]]:
     """Words that programs match, as they stand in the sources: codes of errors, and schemas of JSON objects."""
     codes, schemas = set(), set()

@@ -69,10 +69,13 @@ MEASURED = {
 """Schema -> fields whose values differ from one time to the next."""
 
 ASK = """
-import json, sys
+import functools, json, sys
+import typer.testing
 from typer.testing import CliRunner
 from p2pledger.cli.app import app
 
+# The runner would build all commands again for each question, which takes longer than the answer.
+typer.testing._get_command = functools.cache(typer.testing._get_command)
 answers = []
 for question in json.load(sys.stdin):
     done = CliRunner().invoke(app, [*question.split(), "--json"])
