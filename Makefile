@@ -4,6 +4,7 @@
 #   make test    every test but the long ones, on all cores         PYTEST_ARGS='tests/ledger -x'
 #   make test-slow  the long ones: walks, demonstrations, the commands of the documentation; same PYTEST_ARGS
 #   make test-all  both in one run
+#   make test-full  the same with every test at its full size, which CI does not run
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
 #   make forms   generates the schemas, numbers and reason codes for both cores, and builds
@@ -56,7 +57,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all lint bench forms sanitize sanitized-core walk model tsan aarch64 clean environment again
+.PHONY: help demo test test-slow test-all test-full lint bench forms sanitize sanitized-core walk model tsan aarch64 clean environment again
 again:
 
 help:
@@ -79,6 +80,9 @@ test-slow: $(TOOLS_STAMP)
 
 test-all: $(TOOLS_STAMP)
 	$(BIN)/python -m pytest $(PARALLEL) -o faulthandler_timeout=900 $(PYTEST_ARGS)
+
+test-full: export P2PLEDGER_FULL_SIZE := 1
+test-full: test-all
 
 lint: $(TOOLS_STAMP)
 	$(BIN)/python -m ruff check .

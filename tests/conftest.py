@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.sizes import FULL_SIZE
+
 # A shell that starts a command in the background has it ignore SIGINT, and so would every process that a test starts
 # and means to interrupt. A handler of our own is not inherited: they begin with the default.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -38,8 +40,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """The longest tests first, so that no core waits for them at the end."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Leave out full-size tests unless asked for. The longest come first, so that no core waits for them at the end."""
+    if not FULL_SIZE:
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("full_size")])
+        items[:] = [item for item in items if not item.get_closest_marker("full_size")]
     items.sort(key=lambda item: (item.path.parent.name != "hosts", item.path.name != "test_documented_commands.py"))
 
 

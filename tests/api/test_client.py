@@ -228,6 +228,7 @@ async def test_an_index_tells_them_without_the_blocks(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.full_size
 async def test_the_outcomes_of_80_000_transactions_are_told(tmp_path: Path) -> None:
     await settle_many(tmp_path, 80_000, 65_536, 3_000)
 

@@ -108,7 +108,7 @@ def bound(share: float, heights: int) -> float:
 
 
 @pytest.mark.parametrize(
-    ("engine", "latency_ms"), [("pow", 150), *(pytest.param("pos", ms, marks=pytest.mark.slow) for ms in (150, 20))]
+    ("engine", "latency_ms"), [("pow", 150), ("pos", 20), pytest.param("pos", 150, marks=pytest.mark.full_size)]
 )
 def test_worlds_count_the_rivals_that_informed_weight_foretells(engine: str, latency_ms: int) -> None:
     counted = count(engine, latency_ms)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.demo.run import Settings
 from tests.cli.commands import Command, environment
 
 FIELDS = {
@@ -77,6 +78,21 @@ def test_without_a_quorum_both_halves_wait(p2pledger: Command) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("one_core")
+def test_trades_settle_under_proof_of_work(p2pledger: Command) -> None:
+    done = p2pledger("demo", "--engine", "pow", "-n", 2, "--seconds", 1, "--rate", 30, "--json")
+    assert done.code == 0, done.talk
+    assert done.values["committed"] == done.values["submitted"] == 30
+
+
+def test_a_partition_under_proof_of_work_lasts_a_quarter_of_the_finality_depth() -> None:
+    settings = Settings(engine="pow", partition=True, seconds=3)
+    parameters = settings.parameters()
+    assert 4 * 1_000 * settings.cut_s == parameters.finality_depth * parameters.slot_ms
+
+
+@pytest.mark.slow
+@pytest.mark.full_size  # Each of four stages waits for 48 blocks. tests/server/test_engines.py has a short partition.
 @pytest.mark.usefixtures("one_core")
 def test_the_chain_with_more_work_wins(p2pledger: Command) -> None:
     done = p2pledger("demo", "--engine", "pow", "--partition", "--seconds", 3, "--rate", 30, "--json")

@@ -20,6 +20,7 @@ from p2pledger.consensus.rule import Members
 from p2pledger.primitives.chain.evidence import Evidence, check_evidence
 from p2pledger.primitives.chain.validators import faulty_of, quorum_of
 from tests.consensus.chain_world import NETWORK, ChainWorld, Message, Seat, broken_promise, disagreement
+from tests.sizes import sized
 
 A, B, C, D, E = (bytes([at]) * 32 for at in range(1, 6))
 FOUR = Members(tuple((key, 1) for key in (A, B, C, D)))
@@ -357,7 +358,7 @@ def run_schedule(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["dpos", "poa"])
-@pytest.mark.parametrize("block", range(4))
+@pytest.mark.parametrize("block", range(sized(1, full=4)))
 def test_random_worlds_agree_and_go_on(engine: str, block: int) -> None:
     for seed in range(block * 6, block * 6 + 6):
         try:

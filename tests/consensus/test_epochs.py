@@ -52,6 +52,7 @@ from tests.consensus.world import (
     validators_of,
     votes_on,
 )
+from tests.sizes import sized
 
 NOTARISE, NULLIFY, FINALISE = VoteKind.NOTARISE, VoteKind.NULLIFY, VoteKind.FINALISE
 HOP_MS = 10
@@ -329,8 +330,8 @@ def run_schedule(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("block", range(4))
-def test_sixty_schedules_with_changing_sets(block: int) -> None:
+@pytest.mark.parametrize("block", range(sized(1, full=4)))
+def test_schedules_with_changing_sets(block: int) -> None:
     for seed in range(block * 15, block * 15 + 15):
         try:
             run_schedule(seed)

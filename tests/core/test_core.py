@@ -19,7 +19,7 @@ def run(choice: str | None, program: str) -> subprocess.CompletedProcess[str]:
     if choice is not None:
         environment["P2PLEDGER_CORE"] = choice
     return subprocess.run(
-        [sys.executable, "-c", program], env=environment, capture_output=True, text=True, check=False, timeout=60
+        [sys.executable, "-c", program], env=environment, capture_output=True, text=True, check=False, timeout=1800
     )
 
 

@@ -19,11 +19,9 @@ from p2pledger._reference.ed25519 import _D, _L, _P, verify_zip215
 from tests.core import curve
 from tests.core.conftest import MISSING, compiled_core
 from tests.core.emulated import KERNELS, Emulated, emulated
+from tests.sizes import sized
 
 WITHOUT_IFMA = "avx512 without IFMA"
-LEVELS = [] if compiled_core is None else compiled_core.levels()
-if "avx512" in LEVELS:
-    LEVELS.append(WITHOUT_IFMA)
 
 Native = ModuleType | Emulated
 
@@ -45,6 +43,27 @@ def at_level(name: str) -> Iterator[ModuleType]:
     compiled_core.set_level(before)
 
 
+def field_of(native: Native) -> str:
+    """Which of LIMITS the field has: the words of the number two tell."""
+    lanes = native._field(8, [0] * 20)
+    return "doubles" if lanes[0][0] != 2 else "52 bits" if len(lanes) == 8 else "64 bits"
+
+
+# Each set of kernels runs once. Those that this processor runs itself are also emulated only at full size.
+LEVELS = [] if compiled_core is None else compiled_core.levels()
+RUN_NATIVELY = set()
+if "avx512" in LEVELS:
+    RUN_NATIVELY.add("avx512f")
+    with at_level("avx512") as widest:
+        if field_of(widest) == "52 bits":
+            RUN_NATIVELY.add("avx512")
+            LEVELS.append(WITHOUT_IFMA)
+EMULATED = [
+    pytest.param(name, marks=[pytest.mark.slow, *([pytest.mark.full_size] if kernels in RUN_NATIVELY else [])])
+    for name, kernels in KERNELS.items()
+]
+
+
 @pytest.fixture(params=LEVELS)
 def built(request: pytest.FixtureRequest) -> Iterator[ModuleType]:
     """The compiled core at one CPU level."""
@@ -52,7 +71,7 @@ def built(request: pytest.FixtureRequest) -> Iterator[ModuleType]:
         yield core
 
 
-@pytest.fixture(params=[*LEVELS, *(pytest.param(name, marks=pytest.mark.slow) for name in KERNELS)])
+@pytest.fixture(params=[*LEVELS, *EMULATED])
 def native(request: pytest.FixtureRequest) -> Iterator[Native]:
     """The same, or kernels that this processor need not have."""
     if request.param in KERNELS:
@@ -100,7 +119,7 @@ def test_every_case_alone_and_eight_times(native: Native) -> None:
 
 @pytest.mark.parametrize("size", [2, 8, 9, 16, 17, 33, 64, 100])
 def test_equal_signatures_fill_one_bucket(native: Native, size: int) -> None:
-    for case in curve.pool()[::7]:
+    for case in curve.pool()[:: sized(21, full=7)]:
         check(native, [case] * size)
 
 
@@ -237,16 +256,21 @@ def test_keys_that_come_very_often(native: Native) -> None:
             check(native, [*batch, rng.choice(bad)])
 
 
+@pytest.mark.parametrize("built", sized(["portable"], full=LEVELS), indirect=True)
 def test_more_keys_than_are_kept(built: ModuleType) -> None:
-    """Those that come once neither push out those that stay, nor are taken for them."""
+    """Those that come once neither push out those that stay, nor are taken for them.
+
+    The table has 16,384 places, and its code is the same at every level.
+    """
+    count = sized(20_000, full=40_000)
     staying = [curve.Case(*curve.signed(bytes([i]) * 32, b"stay"), b"stay", True) for i in range(30)]
     for _ in range(6):
         check(built, staying)
-    keys = random.Random(14).randbytes(32 * 40_000)
-    messages = [b""] * 40_000
+    keys = random.Random(14).randbytes(32 * count)
+    messages = [b""] * count
     for _ in range(2):
-        flags = built.verify_batch(keys, bytes(64) * 40_000, messages)
-        assert flags == bytes(40_000)
+        flags = built.verify_batch(keys, bytes(64) * count, messages)
+        assert flags == bytes(count)
         check(built, staying)
         bent = [curve.case(case.key, case.signature, b"another") for case in staying]
         check(built, bent[:3] + staying[3:])
@@ -288,7 +312,8 @@ def test_how_the_thread_rounds_changes_no_verdict(native: Native) -> None:
     """Whoever called before may have left the processor rounding down, up or towards zero."""
     rng, library = random.Random(16), ctypes.CDLL(None)
     good = [case for case in curve.pool() if case.valid]
-    batches = [rng.choices(cases, k=size) for cases in (curve.pool(), good) for size in (3, 30, 70) for _ in range(4)]
+    sizes = (3, 30, 70) * sized(1, full=4)
+    batches = [rng.choices(cases, k=size) for cases in (curve.pool(), good) for size in sizes]
     for mode in (0x400, 0x800, 0xC00):
         for cases in batches:
             arguments, expected = curve.columns(cases), curve.flags(cases)
@@ -301,12 +326,6 @@ def test_how_the_thread_rounds_changes_no_verdict(native: Native) -> None:
 # Arithmetic against Python's integers -----------------------------------------------------------------------------
 
 
-def field_of(native: Native) -> str:
-    """Which of LIMITS the field has: the words of the number two tell."""
-    lanes = native._field(8, [0] * 20)
-    return "doubles" if lanes[0][0] != 2 else "52 bits" if len(lanes) == 8 else "64 bits"
-
-
 def in_doubles(native: Native) -> bool:
     """True if limbs are doubles of either sign, not integers."""
     return field_of(native) == "doubles"
@@ -316,10 +335,10 @@ def word_of(native: Native, limb: int) -> int:
     return int.from_bytes(struct.pack("<d", limb), "little") if in_doubles(native) else limb
 
 
-def value(native: Native, words: list[int]) -> int:
-    """The number for which five words stand at this level, modulo p."""
+def value(field: str, words: list[int]) -> int:
+    """The number for which five words stand in this field, modulo p."""
     limbs = words
-    if in_doubles(native):
+    if field == "doubles":
         limbs = [int(limb) for limb in struct.unpack("<5d", b"".join(word.to_bytes(8, "little") for word in words))]
     return sum(limb << 51 * i for i, limb in enumerate(limbs)) % _P
 
@@ -367,34 +386,34 @@ OPERATIONS = {
 def test_field_operations_at_the_extremes(native: Native, operation: str) -> None:
     number, kind, expected = OPERATIONS[operation]
     rng = random.Random(number)
-    elements = extremes(native, kind)
+    field, elements = field_of(native), extremes(native, kind)
     quadruples = [(x, y, z, w) for x in elements[:10] for y in elements[:10] for z, w in ((x, y), (y, x))]
     quadruples += [tuple(rng.choices(elements, k=4)) for _ in range(300)]
     for operands in quadruples:
-        a, b, c, d = (value(native, words) for words in operands)
+        a, b, c, d = (value(field, words) for words in operands)
         first, second = expected(a, b, c, d)
         for words in native._field(number, [word for operand in operands for word in operand]):
-            assert value(native, words[:5]) == first % _P
-            assert second is None or value(native, words[5:]) == second % _P
+            assert value(field, words[:5]) == first % _P
+            assert second is None or value(field, words[5:]) == second % _P
 
 
 def test_negation_depends_on_the_lane(native: Native) -> None:
-    elements = extremes(native, "term")
+    field, elements = field_of(native), extremes(native, "term")
     for a in elements:
         for lane, words in enumerate(native._field(7, [*a, *elements[1], *[0] * 10])):
-            sum_of_both = value(native, a) + value(native, elements[1])
-            assert value(native, words[:5]) == (sum_of_both if lane % 2 else -sum_of_both) % _P
+            sum_of_both = value(field, a) + value(field, elements[1])
+            assert value(field, words[:5]) == (sum_of_both if lane % 2 else -sum_of_both) % _P
 
 
 def test_zero_and_parity_are_of_the_canonical_value(native: Native) -> None:
-    elements = extremes(native, "term")
+    field, elements = field_of(native), extremes(native, "term")
     zero = [0] * 5
     for a in elements[:14]:
         for b in (zero, *elements):
-            difference = (value(native, a) - value(native, b)) % _P
+            difference = (value(field, a) - value(field, b)) % _P
             for words in native._field(8, [*a, *b, *zero, *zero]):
-                assert value(native, words[:5]) == (2 if difference == 0 else 1)
-                assert value(native, words[5:]) == (2 if difference % 2 else 1)
+                assert value(field, words[:5]) == (2 if difference == 0 else 1)
+                assert value(field, words[5:]) == (2 if difference % 2 else 1)
 
 
 def words_of(number: int, count: int) -> list[int]:

@@ -35,6 +35,7 @@ from p2pledger.primitives.schema.forms import (
 from tests.core import builders as b
 from tests.core import form_values
 from tests.core.fuzz import bent, listed, twisted
+from tests.sizes import sized
 
 PACKAGE = Path(p2pledger.__file__).parent
 NATIVE = PACKAGE / "native"
@@ -167,7 +168,8 @@ def test_every_operation_is_read_alike_at_and_beyond_the_limits_of_its_form(
     compiled: ModuleType, kind: type[Operation]
 ) -> None:
     rng, found = random.Random(kind.code), Counter[str]()
-    for _ in range(200):
+    rounds = sized(80, full=200)
+    for _ in range(rounds):
         operation = form_values.operation(kind, rng)
         good, values = signed(operation.values()), listed(operation.values())
         assert SignedTransaction.decode(good).transaction.operations == (operation,)
@@ -190,8 +192,8 @@ def test_every_operation_is_read_alike_at_and_beyond_the_limits_of_its_form(
             told = [refusal(core, whole) for core in (compiled, _reference)]
             assert told[0] == told[1], item
             found[told[0][0]] += 1
-    assert found["none"] > 5
-    assert found["bad_form"] + found["wrong_type"] > 50
+    assert found["none"] > rounds // 40
+    assert found["bad_form"] + found["wrong_type"] > rounds // 4
 
 
 def refusal(core: ModuleType, data: bytes) -> tuple[str, int]:

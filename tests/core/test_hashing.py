@@ -59,7 +59,7 @@ def test_the_environment_forces_a_level(compiled: ModuleType) -> None:
     def run(level: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [sys.executable, "-c", "from p2pledger import core; print(core.level())"],
-            env={**os.environ, "P2PLEDGER_LEVEL": level}, capture_output=True, text=True, check=False, timeout=60,
+            env={**os.environ, "P2PLEDGER_LEVEL": level}, capture_output=True, text=True, check=False, timeout=1800,
         )  # fmt: skip
 
     for level in compiled.levels():

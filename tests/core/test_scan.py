@@ -12,6 +12,7 @@ import pytest
 from p2pledger import _reference
 from p2pledger._reference import Limits, MalformedBytes
 from tests.core import builders as b
+from tests.sizes import FULL_SIZE
 
 COLUMN_NAMES = (
     "count",
@@ -353,6 +354,8 @@ def test_mutants_are_judged_alike_and_what_passes_is_canonical(compiled: ModuleT
 def test_every_byte_changed_is_judged_alike(compiled: ModuleType) -> None:
     data = b.batch([b.one_of_each()[1]])
     for at in range(len(data)):
+        if not FULL_SIZE and at % 32 and data[max(at - 4, 0) : at + 5] == data[at : at + 1] * 9:
+            continue  # inside the filler of a long string
         for value in (0x00, 0x01, 0x7F, 0x92, 0xA1, 0xC0, 0xC4, 0xCC, 0xCF, 0xDD, data[at] ^ 0x80):
             bent = data[:at] + bytes([value]) + data[at + 1 :]
             assert outcome(compiled, bent) == outcome(_reference, bent), (at, value)

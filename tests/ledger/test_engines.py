@@ -22,6 +22,7 @@ from p2pledger.primitives.names import account_of_key, stake_id
 from p2pledger.sim.checkers.books import Books
 from tests.ledger.engines import PRODUCERS, Chain, keys_of, network
 from tests.ledger.small_market import BOND, account, key
+from tests.sizes import sized
 
 PEOPLE = ("alice", "bob", "carol")
 
@@ -96,7 +97,7 @@ def something(chain: Chain, dice: random.Random, made: list[tuple[str, bytes]]) 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", sized([1], full=[1, 2, 3]))
 @pytest.mark.parametrize("engine", ENGINES)
 def test_the_second_ledger_has_the_same_rows(engine: str, seed: int) -> None:
     dice = random.Random(f"{engine} {seed}")

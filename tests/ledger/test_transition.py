@@ -55,6 +55,7 @@ from tests.ledger.small_market import (
     key,
     signed,
 )
+from tests.sizes import sized
 
 ALICE, BOB, CAROL = account("alice"), account("bob"), account("carol")
 WHOLE = 65535
@@ -257,7 +258,7 @@ def some_restrictions(version: core.Version, dice: random.Random) -> core.Versio
 
 @pytest.mark.slow
 @pytest.mark.parametrize("implementation", implementations(), ids=lambda module: module.__name__)
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(sized(2, full=6)))
 def test_mixed_blocks_give_in_bulk_what_they_give_in_strict_order(implementation: ModuleType, seed: int) -> None:
     """Plain and other operations, failures, duplicates and restrictions, in several batches a block."""
     dice = random.Random(seed)

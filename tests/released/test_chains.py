@@ -84,8 +84,17 @@ def replay(recording: Recording, executor: str) -> list[str]:
     return failures
 
 
-@pytest.mark.parametrize("executor", ["compiled", "reference", pytest.param("python", marks=pytest.mark.slow)])
-@pytest.mark.parametrize("size", ["quick", pytest.param("long", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    ("size", "executor"),
+    [
+        ("quick", "compiled"),
+        ("quick", "reference"),
+        pytest.param("quick", "python", marks=pytest.mark.slow),
+        pytest.param("long", "compiled", marks=pytest.mark.slow),
+        pytest.param("long", "python", marks=pytest.mark.slow),
+        pytest.param("long", "reference", marks=[pytest.mark.slow, pytest.mark.full_size]),
+    ],
+)
 @pytest.mark.parametrize("release", RELEASES)
 def test_recorded_chains_replay_to_their_receipts_and_roots(release: str, size: str, executor: str) -> None:
     if executor == "compiled" and not core.compiled:

@@ -15,6 +15,7 @@ import pytest
 from p2pledger.storage.errors import DamagedStore, DirectoryInUse, StorageFailed
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.store import Store, verify_directory
+from tests.sizes import sized
 from tests.storage.power_cut import Arrived, Disk, Event, traced
 from tests.storage.read_only import read_only_copy
 from tests.storage.workload import (
@@ -31,7 +32,7 @@ from tests.storage.workload import (
     vote,
 )
 
-POINTS = 150
+POINTS = sized(40, full=150)
 
 
 def check(store: Store, acknowledged: int) -> list[str]:
@@ -117,6 +118,22 @@ def test_a_power_cut_at_any_moment_loses_nothing_that_was_acknowledged(
             go_on(store)
         shutil.rmtree(directory)
     assert bool(notes) == (arrived != "nothing"), "interrupted writes are reported"
+
+
+@pytest.mark.parametrize("file", ["votes.db", "chain.db"])
+def test_a_torn_first_page_of_a_new_file_is_no_damage(trace: list[Event], tmp_path: Path, file: str) -> None:
+    """SQLite writes it under a rollback journal, before the file has a write-ahead log."""
+    disk = Disk()
+    for event in trace:
+        disk.play(event)
+        if (event.operation, event.name) == ("W", file):
+            break
+    disk.leave(tmp_path / "node", "everything", random.Random(0))
+    (tmp_path / "node" / file).write_bytes(bytes(512) + event.data[512:])
+    with open_store(tmp_path / "node") as store:
+        assert check(store, 0) == []
+        assert store.may_vote
+        go_on(store)
 
 
 def test_a_disk_that_forgets_syncs_is_noticed(trace: list[Event], tmp_path: Path) -> None:

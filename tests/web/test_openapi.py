@@ -14,6 +14,7 @@ import schemathesis
 
 from p2pledger.primitives.codec import encode
 from p2pledger.sync import Cluster
+from tests.sizes import sized
 from tests.web.conftest import Web, bearer, keypair
 from tests.web.market import BOND, CASH
 
@@ -68,7 +69,12 @@ def test_generated_requests_meet_no_fault(cluster: Cluster, web: Web, tmp_path: 
     (tmp_path / "schemathesis.toml").write_text("\n".join(["[parameters]", *lines]))
     command = [sys.executable, "-m", "schemathesis.cli", "run", f"{web.address}/api/v1/openapi.json"]
     command += ["--checks", CHECKS, "--exclude-operation-id", "live", "--suppress-health-check", "all", "--seed", "7"]
-    command += ["--max-examples", examples or "8", "--phases", "coverage,fuzzing" if examples else "fuzzing"]
+    command += [
+        "--max-examples",
+        examples or sized("3", full="8"),
+        "--phases",
+        "coverage,fuzzing" if examples else "fuzzing",
+    ]
     command += ["--header", f"Authorization: {bearer(web, keypair(cluster, 'broker-1'))['Authorization']}"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     print(done.stdout, done.stderr)

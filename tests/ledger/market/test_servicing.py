@@ -45,6 +45,7 @@ from tests.ledger.market.market_world import (
 )
 from tests.ledger.market.trading import TODAY, at, calendar, dvp, lock, matched, salt
 from tests.ledger.small_market import key
+from tests.sizes import sized
 
 T = TypeVar("T")
 
@@ -391,20 +392,21 @@ def test_a_node_that_is_rebuilt_from_a_snapshot_goes_on_where_it_was() -> None:
 
 
 @pytest.mark.slow
-def test_a_hundred_thousand_holders_are_paid_within_a_bounded_share_of_each_block() -> None:
+def test_many_holders_are_paid_within_a_bounded_share_of_each_block() -> None:
     world = market()
     world.checked = False
-    every = int(os.environ.get("P2PLEDGER_WITNESS_EVERY", "16"))
+    count, expected_blocks = sized((5_000, 10), full=(100_000, 196))
+    every = int(os.environ.get("P2PLEDGER_WITNESS_EVERY", sized("4", full="16")))
 
     def cost_of_next_block() -> int:
-        """Hundreds of these blocks are alike, so only some are executed a second time."""
+        """These blocks are alike, so only some are executed a second time."""
         world.witnessed = world.height % every == 0
         cost = world.outcome(()).due.cost
         world.witnessed = True
         return cost
 
     encumber(world)
-    holders = {hashlib.sha256(f"holder {number}".encode()).digest(): 1 + number % 997 for number in range(100_000)}
+    holders = {hashlib.sha256(f"holder {number}".encode()).digest(): 1 + number % 997 for number in range(count)}
     with world.version.branch() as branch:
         bond, someone = world.books.asset(BOND), branch.get(Table.ACCOUNTS, account("alice"))
         assert bond is not None
@@ -424,7 +426,7 @@ def test_a_hundred_thousand_holders_are_paid_within_a_bounded_share_of_each_bloc
     while blocks < 1_000 and row_of(world, action).status is not ActionStatus.PAID:
         assert 0 < cost_of_next_block() < 1_024 + 128
         blocks += 1
-    assert blocks == 196, "1,024 of them in a block, first written down, then paid"
+    assert blocks == expected_blocks, "1,024 of them in a block, first written down, then paid"
     assert gains(world, before) == {"alice": 15_500, "bob": 15_500}
     for holder, units in holders.items():
         assert world.books.holding(CASH, holder).total == units * 155 // 10

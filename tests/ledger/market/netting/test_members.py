@@ -42,6 +42,7 @@ from tests.ledger.market.netting.house import (
     traded,
 )
 from tests.ledger.market.trading import TODAY, at, dvp, leg, lock, state
+from tests.sizes import sized
 
 ALICE, BOB, CAROL = account("alice"), account("bob"), account("carol")
 
@@ -193,8 +194,9 @@ def test_a_default_leaves_alone_what_is_locked_and_who_is_no_member(mode: Nettin
 
 
 @pytest.mark.slow
-def test_a_broker_fails_with_ten_thousand_open_obligations() -> None:
-    dice, others, cover = random.Random(17), PEOPLE[:4], 100_000
+def test_a_broker_fails_with_thousands_of_open_obligations() -> None:
+    count = sized(2_500, full=10_000)
+    dice, others, cover = random.Random(17), PEOPLE[:4], 10 * count
     world = house(**{name: {BOND: 10**6, CASH: 10**8} for name in PEOPLE})
     world.checked = world.witnessed = False
     join(world, *others)
@@ -205,7 +207,7 @@ def test_a_broker_fails_with_ten_thousand_open_obligations() -> None:
     world.do(Transfer(account("broker"), account("court"), CASH, world.free("broker", CASH)), "broker")
     claims: Counter[bytes] = Counter()
     owed = []
-    for _ in range(10_000):
+    for _ in range(count):
         other, units, sells = dice.choice(others), dice.randint(1, 9), dice.random() < 0.8
         owed.append(traded(dvp(*(("broker", other) if sells else (other, "broker")), units, 100 * units)))
         claims[account(other)] += 10 * units * (1 if sells else -1)
