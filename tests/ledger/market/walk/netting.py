@@ -139,8 +139,9 @@ def add_due_work(ways: Ways, before: Books, after: Books, spots: Mapping[Spot, i
                 if amount:
                     ways.leave(market.money, payer, Bucket.FREE, amount)
                     ways.gains.add((market.money, payee))
+        cover = market.cover_spot.reference
         for (asset, who, bucket, reference), units in spots.items():
-            if reference == market.cover_spot.reference and before.row(Member, Member.key(market.id, who)):
+            if reference == cover and before.row(Member, Member.key(market.id, who)):
                 creditors = [at[49:] for at, _ in after.rows(Debt, Debt.prefix(market.id, who))]
                 if creditors or before.row(DefaultRow, DefaultRow.key(default_id(market, who))):
                     ways.leave(asset, who, bucket, units, reference)

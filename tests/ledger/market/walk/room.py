@@ -15,6 +15,7 @@ import hashlib
 import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cache
 from typing import Any, Final, Protocol, TypeVar
 
 from p2pledger import core
@@ -80,7 +81,7 @@ from p2pledger.primitives.market.repos import REPO_OPERATIONS
 from p2pledger.primitives.names import AssetKind, account_of_key, account_opened, asset_id, asset_text, isin_is_valid
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import forms
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import day_text
 from tests.ledger.market.market_world import (
     BASE_CASH,
@@ -113,6 +114,7 @@ from tests.ledger.market.walk.stage import (
     opened,
     opening,
 )
+from tests.ledger.market.walk.tally import operation_name
 from tests.ledger.small_market import key
 
 T = TypeVar("T")
@@ -174,6 +176,11 @@ WEIGHTS: Final = {
 """How often an operation is drawn, beside the others; 2 where it is not named."""
 KINDS: Final = tuple(kind for kind in sorted(RULES, key=lambda kind: kind.code) for _ in range(WEIGHTS.get(kind, 2)))
 """What a walk draws from."""
+
+
+@cache
+def _kinds_of(rules_version: int) -> list[type[Operation]]:
+    return [each for each in KINDS if each.rules_version <= rules_version]
 
 
 def _fixed_names() -> dict[bytes, str]:
@@ -290,7 +297,7 @@ class Room:
         """One operation of this kind; sometimes with others of the same transaction. Where the rules of the stage do
         not have it, one that they have is drawn instead."""
         if kind.rules_version > self.stage.rules_version:
-            kind = self.pick([each for each in KINDS if each.rules_version <= self.stage.rules_version])
+            kind = self.pick(_kinds_of(self.stage.rules_version))
         if kind in NETTING_OPERATIONS:
             return netting.drawn(self, kind)
         if kind in GOVERNANCE_OPERATIONS:
@@ -677,7 +684,8 @@ class Room:
 
     def one(self, wanted: Callable[[InstructionRow], bool]) -> bytes | None:
         """The identifier of an instruction: mostly one that is wanted. None where a new one would do better."""
-        rows = [(each.id, self.books.row(InstructionRow, each.id)) for each in self.instructions]
+        books = self.books
+        rows = [(known := each.id, books.row(InstructionRow, known)) for each in self.instructions]
         there = [identifier for identifier, row in rows if row is not None]
         fitting = [identifier for identifier, row in rows if row is not None and row.is_open and wanted(row)]
         if fitting and not self.one_in(8):

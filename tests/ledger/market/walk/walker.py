@@ -19,9 +19,9 @@ LEG_STEPS = 500
 """Transactions of the seeded walk on one stage, before the next one begins."""
 LEGS = (("simplex", 0), ("pos", 0), ("pos", 4), ("simplex", 0), ("pos", 0))
 """The stages in turn: the engine, and the rules version before an upgrade in mid-leg (0: no upgrade)."""
-_MAX_FILL = 8
+_MAX_FILL = 12
 """Transactions in a block."""
-_EPISODE_STEPS = 200
+_EPISODE_STEPS = 220
 """An episode begins only if so many steps are left, so that most reach their end."""
 _PACE_MS = 59 * MINUTE_MS
 """A task that is over an hour late proves an outage."""
@@ -84,7 +84,7 @@ class Walker:
         stage, room = self.stage, self.room
 
         def send(operations: Sequence[Operation], time_ms: int) -> None:
-            spare = room.pick((1, 2, 4)) if kinds and not operations else 0
+            spare = room.pick((1, 2, 6)) if kinds and not operations else 0
             self.send([room.transaction(operations)] if operations else self._several(spare, kinds), time_ms)
 
         self.tally.others["episodes"] += 1
@@ -113,7 +113,7 @@ class Walker:
         """Make random blocks and episodes for ever, and yield after each block. ``last`` is the caller's last step."""
         room = self.room
         while True:
-            if self.stage.auditor and last - self.tally.steps > _EPISODE_STEPS and room.one_in(60):
+            if self.stage.auditor and last - self.tally.steps > _EPISODE_STEPS and room.one_in(40):
                 yield from self.play(draw_episode(room))
             match room.dice.below(20):
                 case 0 | 1:
