@@ -66,7 +66,7 @@ class Tally:
     def table(self) -> str:
         """For people: an operation a line, with how often it succeeded and why it was refused; then all reasons."""
         lines = [f"{self.steps:,} transactions in {self.blocks:,} blocks"]
-        lines += [f"  {name}: {count:,}" for name, count in self.others.items()]
+        lines += [f"  {name}: {count:,}" for name, count in sorted(self.others.items())]
         lines.append("  due work: " + ", ".join(f"{name} {count:,}" for name, count in sorted(self.worked.items())))
         lines += ["", f"{'operation':<20}{'done':>7}{'refused':>9}  why"]
         for kind in (None, *(kind for _, kind in sorted(OPERATIONS.items()))):

@@ -60,7 +60,7 @@ def check_close_out(
         yield f"collateral without a price passed for good: {unpriced}"
         return
     value = sum(units * price(asset) for asset, units in got.items() if units)
-    counts["of these, with a value that the books computed"] += bool(value)
+    counts["close-outs of contracts whose value the books computed"] += bool(value)
     if not any(least - 2 - len(got) <= value <= most + 2 + len(got) for least, most in ranges):
         wanted = sorted({(round(least), round(most)) for least, most in ranges})
         yield f"a close-out is worth {float(value):.2f} instead of one of {wanted}"

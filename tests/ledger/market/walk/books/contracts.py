@@ -90,7 +90,7 @@ class Contracts:
             findings = findings or [*check_close_out(task, deal, paid, short, self.counts)]
         elif deal.schedule is not None and (paid or row.status is ContractStatus.ENDED):
             self.counts["contract payments that matched the books' schedule"] += 1
-            self.counts["of these, after a missed tranche"] += bool(deal.cuts)
+            self.counts["contract payments after a missed tranche"] += bool(deal.cuts)
             findings = [*_payment(task, deal, paid, is_last=row.status is ContractStatus.ENDED)]
         elif deal.schedule is not None and _set_off(task, row) > 0:
             self.counts["missed tranches"] += 1

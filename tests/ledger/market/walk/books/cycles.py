@@ -58,7 +58,7 @@ class Cycles:
                 yield f"{name(who)} is blamed for a removal although it could deliver"
             is_funded = all(funds.get(each, 0) + net >= 0 for each, net in everything.items() if each[1] == who)
             if is_funded and who != central:
-                self.counts["of these, for the shortfall of a supplier"] += 1
+                self.counts["removals that a supplier caused"] += 1
                 if all(_blamed(each) == who for each in removed if any(leg.taker == who for leg in each.legs)):
                     yield f"{name(who)} could meet its nets, is blamed for a removal, and has nobody to blame"
 

@@ -143,7 +143,7 @@ class Income:
                 yield finding
             elif not action.unsettled_ms:
                 self.counts["corporate actions reconciled"] += 1
-                self.counts["of these, with market claims"] += bool(action.claims and action.holders)
+                self.counts["corporate actions reconciled with market claims"] += bool(action.claims and action.holders)
 
     def _trade(self, trade: InstructionRow, leg: LegRow, time_ms: int) -> None:
         for action in self.actions.values():

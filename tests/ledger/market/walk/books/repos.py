@@ -132,7 +132,7 @@ class Repos:
         got = sum(signs[each.source] * floor(each.amount * price(each.asset)) for each in passed)
         got += sum(signs[row.debtor] * change for row, change in task.debts if row.cause is DebtCause.REPO)
         self.counts["close-outs of repos"] += bool(due)
-        self.counts["of these, after a default"] += bool(due) and not act.agreed
+        self.counts["close-outs of repos after a default"] += bool(due) and not act.agreed
         if got != due:
             yield f"{name(debtor)} paid or owes {got} after a close-out of repos, instead of {due}"
 
