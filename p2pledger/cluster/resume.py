@@ -34,7 +34,7 @@ def refuse_conflict(
     engine: str,
     rules: int | None,
     seed: int | None,
-    overrides: Mapping[str, int],
+    overrides: Mapping[str, int] | None = None,
 ) -> None:
     """What is asked for must be what is there: silently going on with something else helps nobody. BadConfiguration."""
     genesis = there.genesis
@@ -61,6 +61,7 @@ def refuse_conflict(
             raise conflict(f"the cluster has {what} {has}, not {wanted}")
     if seed is not None and seed != there.seed:
         raise conflict(f"the cluster was not made from seed {seed}")
+    overrides = overrides or {}
     genesis.parameters.overridden(overrides)
     for name, value in overrides.items():
         if (founded := getattr(genesis.parameters, name)) != value:
