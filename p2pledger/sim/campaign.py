@@ -34,6 +34,7 @@ class Orders:
     seconds: int | None = None
     beyond: bool = False
     plant: str = ""
+    business: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,7 +169,9 @@ def _last_words(exitcode: int | None) -> str:
 
 
 def _live(seed: int, orders: Orders) -> tuple[tuple[Violation, ...], float]:
-    outcome = run_seed(seed, orders.seconds, engine=orders.engine, beyond=orders.beyond, plant=orders.plant)
+    outcome = run_seed(
+        seed, orders.seconds, engine=orders.engine, beyond=orders.beyond, plant=orders.plant, business=orders.business
+    )
     return outcome.violations, outcome.simulated_s
 
 

@@ -106,6 +106,16 @@ class StateRows:
     tables: tuple[tuple[tuple[bytes, bytes], ...], ...]
 
 
+@dataclass(frozen=True, slots=True)
+class BlockChanges:
+    """The effect of a final block: (table, key, value or None) of the rows that it changed, and the root after it."""
+
+    height: int
+    time_ms: int
+    rows: tuple[tuple[int, bytes, bytes | None], ...]
+    root: bytes
+
+
 @dataclass(slots=True)
 class Evidence:
     """Everything of one run. ``blocks`` and ``batches`` are what honest nodes stored, by id and digest."""
@@ -142,6 +152,11 @@ class Evidence:
     idle_s: int = 0
     breaches: list[tuple[str, str, str]] = field(default_factory=list)
     """(checker, node, sentence): promises whose breach the world itself runs into, such as an exception"""
+    business: set[bytes] = field(default_factory=set)
+    """the transactions of the market business (``p2pledger.sim.business``)"""
+    changes: list[BlockChanges] = field(default_factory=list)
+    """of each final block, in a run with market business"""
+    is_business_over: bool = False
 
     def queue_peak(self, place: str, size_bytes: int, limit_bytes: int) -> None:
         known = self.queues.get(place)

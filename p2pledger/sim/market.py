@@ -34,10 +34,12 @@ from p2pledger.primitives.chain.transactions import (
 )
 from p2pledger.primitives.chain.transactions import Stake as StakeMoney
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import account_named, account_of_key, asset_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.sim.business import MEMBERS, REGISTER
 from p2pledger.sim.random_streams import secret_of
 
 __all__ = ["BROKERS", "DIFFICULTY", "Market", "Order"]
@@ -50,6 +52,8 @@ _STAKE: Final = 1_000_000
 _STAKES_OF_ONE: Final = 4
 _MOST_FEE: Final = 10_000
 _EPOCH_BLOCKS: Final = 40
+_DUE_PER_BLOCK: Final = (2, 1_024, 1_024)
+"""With the small budget, scheduled tasks often wait in a backlog."""
 BOND: Final = asset_id("DE0001102531@CSDC")
 CASH: Final = asset_id("EUR@BANK")
 _TIME_MS: Final = 1_700_000_000_000
@@ -58,7 +62,7 @@ _FAR: Final = 5_000
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """Bytes for a node. ``stage`` 0 defines, 1 issues, 2 trades. Garbage has no ``id`` and no end to wait for."""
+    """Bytes for a node. ``stage`` 0 defines, 1 issues, 2 trades, 3 is market business. Garbage has no ``id``."""
 
     data: bytes
     id: bytes
@@ -84,17 +88,21 @@ class Market:
         profile: str = "consortium",
         interval_ms: int = 1_000,
         depth: int = 16,
+        business: bool = False,
     ) -> None:
-        """``interval_ms``: how often a block of a chain engine should come; ``depth``: its ``finality_depth``."""
+        """``interval_ms``: how often a block of a chain engine should come; ``depth``: its ``finality_depth``.
+
+        ``business``: the genesis has the newest rules, and the members and the register of ``p2pledger.sim.business``.
+        """
         self._chance = chance
         self._engine = engine
         self._profile = profile
         self.brokers = [f"broker-{index}" for index in range(BROKERS)]
-        names = ["depository", "bank", *self.brokers]
+        names = ["depository", "bank", *self.brokers, *(MEMBERS if business else ())]
         self.keys = {name: Keypair.from_seed(secret_of(seed, name)) for name in names}
         self.node_names = [f"node-{index}" for index in range(validators)]
         self.node_keys = {name: Keypair.from_seed(secret_of(seed, name)) for name in self.node_names}
-        roles = {"depository": ("depository", "issuer"), "bank": ("bank",)}
+        roles = {"depository": ("depository", "issuer"), "bank": ("bank",), **MEMBERS}
         keys = [self.node_keys[name].public_key for name in self.node_names]
         self._has_money = engine != "simplex" or profile == "public"
         self.genesis = Genesis(
@@ -115,6 +123,13 @@ class Market:
                 for _ in range({"pos": _STAKES_OF_ONE, "dpos": 1}.get(engine, 0))
             ),
         ).check()
+        if business:
+            self.genesis = replace(
+                self.genesis,
+                registers=(*self.genesis.registers, REGISTER),
+                parameters=replace(self.genesis.parameters, due_per_block=chance.choice(_DUE_PER_BLOCK)),
+                rules=NEWEST_RULES,
+            ).check()
         self._accounts = {name: account_named(name) for name in names}
         self._made: list[Order] = []
         self._staked: list[tuple[str, bytes]] = []
@@ -225,6 +240,10 @@ class Market:
         amount, lots = chance.choice((1, 20, 400)), chance.choice((1, 3))
         offered = PlaceOffer(self._accounts[broker], salt, gives, amount, takes, 7, lots, expires_ms, b"")
         return self._order(broker, [broker], [offered], stage=2, kind="offer")
+
+    def business(self, operations: Sequence[Operation]) -> Order:
+        """Return a transaction of the market business, signed by all of its members."""
+        return self._order(REGISTER.depository, list(MEMBERS), operations, stage=3, kind="business")
 
     def _native(self, one: str, source: bytes, target: bytes, amount: int) -> Order:
         """Paying, staking and taking back native money."""

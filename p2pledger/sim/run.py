@@ -9,6 +9,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import zip_longest
@@ -16,22 +17,32 @@ from typing import Final, TextIO
 
 import msgpack
 
+from p2pledger import core
+from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.ledger.report import changed_rows
 from p2pledger.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.ledger.transition import execute_block
 from p2pledger.network.peer import Peer
 from p2pledger.network.topology import Topology
 from p2pledger.node.archive import Archive, Recovery
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.sim.business import Plan
 from p2pledger.sim.byzantine import TWINS, disguise
 from p2pledger.sim.checkers import judge, judge_beyond
 from p2pledger.sim.clients import Client
 from p2pledger.sim.disk import Disk
-from p2pledger.sim.evidence import Evidence, StateRows, Violation
+from p2pledger.sim.evidence import BlockChanges, Evidence, StateRows, Violation
 from p2pledger.sim.impostor import let_in
 from p2pledger.sim.links import DISTRIBUTIONS, Cut, Delay, Weather
 from p2pledger.sim.market import DIFFICULTY, Market, Order
 from p2pledger.sim.random_streams import stream
 from p2pledger.sim.scenario import Fault, Scenario, twin_of
+from p2pledger.sim.timekeeper import Timekeeper
 from p2pledger.sim.trace import Trace
 from p2pledger.sim.world import Machine, PeerLike, World
 
@@ -93,6 +104,7 @@ class Run:
             profile=scenario.profile,
             interval_ms=scenario.interval_ms,
             depth=scenario.depth,
+            business=scenario.business,
         )
         self.genesis = self.market.genesis
         self._chance = stream(seed, "run")
@@ -140,6 +152,10 @@ class Run:
         self._opening = self.market.openings()
         self._to_open: Counter[int] = Counter(order.stage for order in self._opening)
         self._last_order_us = 0
+        self._timekeeper: Timekeeper | None = None
+        if scenario.business:
+            cues = Plan(stream(seed, "business"), self.genesis.time_ms).cues
+            self._timekeeper = Timekeeper(self.world, cues, self._submit_business)
 
     @property
     def evidence(self) -> Evidence:
@@ -184,6 +200,8 @@ class Run:
     # Orders
 
     def _order_ended(self, order: Order, code: int) -> None:
+        if order.stage == 3 and self._timekeeper is not None:
+            self._timekeeper.ended(code)
         if order.stage < 2 and not code:
             self._to_open[order.stage] -= 1
             if not self._to_open[order.stage]:
@@ -202,6 +220,11 @@ class Run:
             self.evidence.wanted.append((client.name, order.id))
         client.hand_in(order)
 
+    def _submit_business(self, operations: Sequence[Operation]) -> None:
+        order = self.market.business(operations)
+        self.evidence.business.add(order.id)
+        self._hand_in(self._chance.choice(self.clients), order)
+
     def _begin_trading(self) -> None:
         """Orders from now to the end of the scenario, some of them in bursts; all at once if that has passed."""
         chance, world = self._chance, self.world
@@ -219,6 +242,8 @@ class Run:
             client, order = offering.choice(self.clients), self.market.offer(time_us // 1_000, offering)
             world.at(time_us, partial(self._hand_in, client, order))
             self._last_order_us = max(self._last_order_us, time_us)
+        if self._timekeeper is not None:
+            self._timekeeper.step()
 
     # Faults
 
@@ -330,6 +355,10 @@ class Run:
         evidence.unsettled = [(client.name, *standing) for client in self.clients for standing in client.waiting]
         evidence.heights = {machine.name: self._height_of(machine) for machine in self.honest}
         self._take_states()
+        if self._timekeeper is not None:
+            evidence.is_business_over = self._timekeeper.is_done
+            if not evidence.is_business_over:
+                evidence.breaches.append(("progress", "world", "the market business came to no end"))
         if is_alive and self._is_done():
             for machine in self.machines:
                 # A villain with something to hide never rests, and who answers it does not either.
@@ -337,6 +366,8 @@ class Run:
                     machine.leave()
             if scenario.idle_s:
                 self._watch_idleness()
+        if scenario.business:
+            self._take_changes()
         return evidence
 
     def _watch_idleness(self) -> None:
@@ -368,6 +399,8 @@ class Run:
         """Every order has come to an end, and the honest nodes stand at one height with nothing left to do."""
         if any(client.waiting for client in self.clients) or self._to_open[1] > 0:
             return False
+        if self._timekeeper is not None and not self._timekeeper.is_done:
+            return False
         heights = {self._height_of(machine) for machine in self.honest}
         if len(heights) > 1 or self.world.now_us < self._last_order_us:
             return False
@@ -396,6 +429,20 @@ class Run:
                     for table in range(_TABLES)
                 )
                 self.evidence.states.append(StateRows(machine.name, machine.peer.final_height, tables))
+
+    def _take_changes(self) -> None:
+        """Execute the final chain again for the rows of each height: a node may finalise several blocks at once."""
+        evidence, genesis = self.evidence, self.genesis
+        spec, limits, version = Chainspec.of(genesis), limits_of(genesis.parameters), genesis_state(genesis)
+        chain = {claim.height: claim.block for claim in reversed(evidence.finals)}
+        for height in range(1, len(chain) + 1):
+            block = Block.decode(evidence.blocks[chain[height]])
+            if block.header.parent_state_root != version.root():
+                return  # The validity checker reports it.
+            batches = [core.scan_batch(evidence.batches[name], genesis.network_id, limits) for name in block.digests]
+            parent, version = version, execute_block(version, batches, header=block.header, spec=spec).version
+            rows = tuple((int(row.table), row.key, row.after) for row in changed_rows(parent, version))
+            evidence.changes.append(BlockChanges(height, block.header.time_ms, rows, version.root()))
 
 
 def _places(scenario: Scenario, topology: Topology) -> dict[str, str]:
@@ -448,7 +495,8 @@ def run_seed(
     beyond: bool = False,
     plant: str = "",
     topology: Topology | None = None,
+    business: bool | None = None,
 ) -> Outcome:
     """The scenario of a seed, lived through and judged."""
-    scenario = Scenario.draw(seed, seconds, engine=engine, beyond=beyond, plant=plant)
+    scenario = Scenario.draw(seed, seconds, engine=engine, beyond=beyond, plant=plant, business=business)
     return run_scenario(scenario, transcript, topology=topology)

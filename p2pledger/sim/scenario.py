@@ -15,6 +15,7 @@ import random
 from dataclasses import dataclass, replace
 from typing import Final
 
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.sim.assumptions import ASSUMPTIONS, Assumption
 from p2pledger.sim.byzantine import TWINS, villains_of
@@ -48,6 +49,8 @@ _DRIFTS_PPM: Final = (0, 0, 20, -20, 200, -200)
 _RATES: Final = (100_000, 100_000, 10_000, 1_000)
 _SECONDS: Final = {"simplex": 4}
 _SECONDS_OF_CHAINS: Final = 32
+_BUSINESS_SECONDS: Final = {"simplex": 10, "dpos": 240, "poa": 240}
+"""Each step of the business waits for finality, which takes too many blocks under pow and pos."""
 _INTERVAL_MS: Final = 1_000
 _DEPTH: Final = 16
 _SHALLOW: Final = 5
@@ -122,6 +125,8 @@ class Scenario:
     """A planted fault (``p2pledger.sim.world``)."""
     forgets_votes: bool = False
     """A planted fault (``p2pledger.sim.disk``)."""
+    business: bool = False
+    """The network has the newest rules, and days of market business (``p2pledger.sim.business``) beside the orders."""
 
     @property
     def healed_us(self) -> int:
@@ -139,11 +144,28 @@ class Scenario:
 
     @classmethod
     def draw(
-        cls, seed: int, seconds: int | None = None, *, engine: str = "simplex", beyond: bool = False, plant: str = ""
+        cls,
+        seed: int,
+        seconds: int | None = None,
+        *,
+        engine: str = "simplex",
+        beyond: bool = False,
+        plant: str = "",
+        business: bool | None = None,
     ) -> Scenario:
-        """The scenario of a seed. ``seconds`` None: as long as is usual for the engine."""
+        """The scenario of a seed. ``seconds`` None: as long as is usual for the engine.
+
+        ``business`` None: every seventh seed has market business, where that is possible. InvalidInput if it is asked
+        for and not possible.
+        """
+        is_possible = engine in _BUSINESS_SECONDS and not beyond and not plant
+        if business is None:
+            business = is_possible and seed % 7 == 6
+        elif business and not is_possible:
+            hint = f"Take --engine {', '.join(_BUSINESS_SECONDS)}, without --plant and --beyond"
+            raise InvalidInput("market business does not run in this kind of simulation", hint=hint, code="usage")
         if seconds is None:
-            seconds = _SECONDS.get(engine, _SECONDS_OF_CHAINS)
+            seconds = (_BUSINESS_SECONDS if business else _SECONDS).get(engine, _SECONDS_OF_CHAINS)
         chance = stream(seed, "scenario") if engine == "simplex" else stream(seed, "scenario", engine)
         assumption = ASSUMPTIONS[engine]
         planted = PLANTS[plant] if plant else None
@@ -190,6 +212,9 @@ class Scenario:
             scenario = replace(scenario, offers=12) if has_offers else scenario
             if not beyond:
                 scenario = replace(scenario, turn_us=stream(seed, "turns", engine).choice(_TURNS_US))
+            if business:
+                # The clocks jump, so every offer would come too late.
+                scenario = replace(scenario, business=True, offers=0, orders=16, bound_s=5 * scenario.bound_s)
             return replace(scenario, profile="public") if is_public else scenario
         return replace(
             scenario,

@@ -401,6 +401,8 @@ class Machine:
     _lazy_group: int = 0
     """The group for which a late sync is planned."""
     _timer: int = 0
+    _timer_ms: int | None = None
+    """When the timer is to fire, by its own clock."""
     _workers: list[int] = field(default_factory=lambda: [0] * _WORKERS)
     _seen_height: int = -1
     _noted_height: int = 0
@@ -428,6 +430,12 @@ class Machine:
 
     def _by_own_clock(self, time_us: int) -> int:
         return time_us + time_us * self.drift_ppm // 1_000_000
+
+    def move_clock(self, by_ms: int) -> None:
+        """Set the clock forward. A timer keeps its time on the clock."""
+        self.skew_ms += by_ms
+        if self.is_up:
+            self._obey(SetTimer(self._timer_ms))
 
     def refusal_of(self, stranger: Identity) -> tuple[str, str] | None:
         assert self.peer is not None, "a machine that is down was asked"
@@ -489,6 +497,7 @@ class Machine:
         self._needed = self._synced = self._lazy_group = 0
         self._group = 1
         self._timer += 1
+        self._timer_ms = None
         self._paused_until_us = 0
         self._workers = [0] * _WORKERS
         for connection in list(self.connections.values()):
@@ -612,6 +621,7 @@ class Machine:
                     self._note_mark(effect)
             case SetTimer(at_ms):
                 self._timer += 1
+                self._timer_ms = at_ms
                 if at_ms is not None:
                     self._plan_timer(at_ms)
             case Log(level, event, fields):

@@ -13,7 +13,7 @@ NAMES = tuple(f"node-{index}" for index in range(4))
 
 def calm(seed: int, engine: str = "simplex") -> Scenario:
     """Four honest nodes and no faults; five where one of four would be too great a share."""
-    drawn = Scenario.draw(seed, engine=engine)
+    drawn = Scenario.draw(seed, engine=engine, business=False)
     validators = 4 if drawn.assumption.adversaries(4) else 5
     return replace(
         drawn,

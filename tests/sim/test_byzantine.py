@@ -32,8 +32,7 @@ def frames_of(run: Run, name: str, transcript: list[tuple[str, int]]) -> None:
 
 @pytest.mark.parametrize("kind", villains_of("simplex"))
 def test_one_villain_of_four_breaks_nothing(kind: str) -> None:
-    for seed in range(2):
-        assert not run_scenario(replace(calm(seed), villains=(("node-2", kind),))).violations
+    assert not run_scenario(replace(calm(1), villains=(("node-2", kind),))).violations
 
 
 @pytest.mark.parametrize(

@@ -32,5 +32,5 @@ def test_offers_expire_in_every_world_and_the_second_ledger_says_the_same(engine
 
 
 def test_worlds_of_a_campaign_have_offers_now_and_then() -> None:
-    found = [Scenario.draw(seed).offers for seed in range(60)]
+    found = [Scenario.draw(seed, business=False).offers for seed in range(60)]
     assert 10 < sum(1 for offers in found if offers) < 40

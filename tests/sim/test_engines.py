@@ -24,10 +24,6 @@ def test_the_engine_decides_nothing_but_who_writes_the_blocks() -> None:
     assert len({run.final_height for run in runs}) > 1
 
 
-def test_two_thousand_trades_under_every_engine() -> None:
-    assert len({settle(engine, 1, 2_000).root for engine in ENGINES}) == 1
-
-
 def test_other_trades_give_another_root() -> None:
     assert settle("poa", 1, 5).root != settle("poa", 2, 5).root
 

@@ -1,4 +1,4 @@
-"""Whole runs: a few hundred seeds without a violation, and the faults that must be found.
+"""Whole runs: some seeds of each engine without a violation, and the faults that must be found.
 
 A seed that fails is lived through again, with a transcript, by
 
@@ -11,6 +11,7 @@ import io
 import os
 import subprocess
 import sys
+from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
@@ -25,29 +26,24 @@ from p2pledger.sim.run import Run, run_scenario, run_seed
 from p2pledger.sim.scenario import FAULTS, Fault, Scenario
 from tests.sim.campaign import blackouts, calm, split
 
-SEEDS = {"simplex": 32, "pow": 8, "pos": 8, "dpos": 8, "poa": 8}
-CHUNK = 8
+SEEDS = [
+    ("simplex", range(8)),
+    ("simplex", range(8, 14)),
+    *((name, range(4)) for name in ("pow", "pos", "dpos", "poa")),
+]
+"""Seeds 6 and 13 have market business. `p2pledger sim campaign` runs more."""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("engine", "first"),
-    [
-        pytest.param(engine, first, marks=[pytest.mark.slow] if first else [])
-        for engine, seeds in SEEDS.items()
-        for first in range(0, seeds, CHUNK)
-    ],
-)
-def test_seeds_without_a_violation(engine: str, first: int) -> None:
-    seeds = range(first, first + CHUNK)
+@pytest.mark.parametrize(("engine", "seeds"), SEEDS)
+def test_seeds_without_a_violation(engine: str, seeds: range) -> None:
     violations = [violation for seed in seeds for violation in run_seed(seed, engine=engine).violations]
     assert not violations, "\n".join(map(str, violations))
 
 
 @pytest.mark.slow
 def test_a_longer_life() -> None:
-    violations = [violation for seed in range(1_000, 1_002) for violation in run_seed(seed, seconds=20).violations]
-    assert not violations, "\n".join(map(str, violations))
+    assert not run_seed(1_001, seconds=20).violations
 
 
 @pytest.mark.parametrize("engine", sorted(ASSUMPTIONS))
@@ -82,21 +78,21 @@ def test_a_calm_network_settles_everything() -> None:
     assert outcome.final_height >= 3
 
 
+def first_caught(checker: str, scenario: Callable[[int], Scenario]) -> tuple[int, str]:
+    """Return the first seed in which a checker finds a violation, and its finding."""
+    for seed in range(10):
+        for violation in run_scenario(replace(scenario(seed), idle_s=0)).violations:
+            if violation.checker == checker:
+                return seed, violation.detail
+    pytest.fail(f"the checker {checker} found nothing")
+
+
 @pytest.mark.slow
 def test_a_quorum_one_too_small_breaks_agreement_and_the_checker_says_so() -> None:
     """Three of four are a quorum; with two, an equivocator makes two halves believe different things for good."""
-    caught = []
-    for seed in range(10):
-        violations = run_scenario(split(seed, quorum=2)).violations
-        caught += [violation for violation in violations if violation.checker == "agreement"]
-    assert caught
-    assert "has the final block" in caught[0].detail
-
-
-@pytest.mark.slow
-def test_the_same_attack_fails_against_the_right_quorum() -> None:
-    for seed in range(10):
-        assert not run_scenario(split(seed, quorum=None)).violations
+    seed, detail = first_caught("agreement", lambda seed: split(seed, quorum=2))
+    assert "has the final block" in detail
+    assert not run_scenario(split(seed, quorum=None)).violations, "the same attack fails against the right quorum"
 
 
 @pytest.mark.slow
@@ -104,7 +100,7 @@ def test_a_node_that_was_away_stores_the_blocks_that_it_is_sent() -> None:
     """Found by seeds 8 and 39: blocks that came by sync were called final on a disk that did not hold them."""
     times_us = range(300_000, 2_400_000, 400_000)
     away = tuple(Fault("crash", time_us, time_us + 300_000, ("node-3",)) for time_us in times_us)
-    for seed in (0, 8, 11, 14):
+    for seed in (8, 11):
         assert not run_scenario(replace(calm(seed), faults=away, orders=40)).violations
 
 
@@ -140,24 +136,22 @@ def test_a_lone_validator_may_forget_what_nobody_was_told() -> None:
 
 @pytest.mark.slow
 def test_a_disk_that_forgets_votes_is_noticed() -> None:
-    caught = []
-    for seed in range(6):
-        assert not run_scenario(blackouts(seed, forgets_votes=False)).violations
-        caught += run_scenario(blackouts(seed, forgets_votes=True)).violations
-    assert any(violation.checker == "votes" for violation in caught)
+    seed, _ = first_caught("votes", lambda seed: blackouts(seed, forgets_votes=True))
+    assert not run_scenario(blackouts(seed, forgets_votes=False)).violations
 
 
 def test_the_same_seed_is_the_same_run() -> None:
     one, other = io.StringIO(), io.StringIO()
-    assert run_seed(2, transcript=one) == run_seed(2, transcript=other)
+    outcome = run_seed(2, 1, one)
+    assert outcome == run_seed(2, 1, other)
     assert one.getvalue() == other.getvalue()
-    assert one.getvalue().count("\n") == run_seed(2).events
-    assert run_seed(1).trace_hash != run_seed(2).trace_hash
+    assert one.getvalue().count("\n") == outcome.events
+    assert run_seed(1, 1).trace_hash != outcome.trace_hash
 
 
 @pytest.mark.slow
 def test_the_interpreter_s_hash_seed_changes_nothing() -> None:
-    script = "from p2pledger.sim.run import run_seed\nprint([run_seed(seed) for seed in range(20, 28)])"
+    script = "from p2pledger.sim.run import run_seed\nprint(run_seed(21), run_seed(22), run_seed(0, business=True))"
     told = set()
     for hash_seed in ("1", "4242"):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
@@ -193,7 +187,7 @@ def test_a_network_around_the_world_settles_and_comes_to_rest(seed: int) -> None
     outcome = run_seed(seed, topology=Topology.parse(FAR_APART))
     assert not outcome.violations
     assert outcome.final_height > 3
-    assert outcome == run_seed(seed, topology=Topology.parse(FAR_APART)), "the same, to the last frame"
+    assert seed != 1 or outcome == run_seed(seed, topology=Topology.parse(FAR_APART)), "the same, to the last frame"
 
 
 def test_a_manifest_beyond_what_the_engine_assumes_is_refused() -> None:

@@ -24,8 +24,15 @@ PlantOption = Annotated[str, typer.Option("--plant", metavar="FAULT", help="Plan
 BeyondOption = Annotated[
     bool, typer.Option("--beyond", help="More villains than the engine survives: two ledgers, but never silently.")
 ]
+BusinessOption = Annotated[
+    bool | None,
+    typer.Option("--business/--no-business", help="Market business under the newest rules; by default every 7th seed."),
+]
 SecondsOption = Annotated[
-    int | None, typer.Option("--seconds", min=1, help="Simulated seconds with orders and faults; 4, or 32 for chains.")
+    int | None,
+    typer.Option(
+        "--seconds", min=1, help="Simulated seconds with orders and faults; 4, or 32 for chains; more with business."
+    ),
 ]
 app = typer.Typer(help="Run nodes in a seeded world.", no_args_is_help=True)
 
@@ -44,6 +51,7 @@ def run(
     engine: EngineOption = "simplex",
     plant: PlantOption = "",
     beyond: BeyondOption = False,
+    business: BusinessOption = None,
     transcript: Annotated[
         Path | None, typer.Option("--trace", help="Write what happens to this file, one line an event.")
     ] = None,
@@ -58,6 +66,7 @@ def run(
     \b
     Examples: p2pledger sim run --seed 7
               p2pledger sim run --seeds 1..300
+              p2pledger sim run --seed 7 --business
               p2pledger sim run --seed 7 --network network.toml
     """
     from contextlib import nullcontext
@@ -74,7 +83,9 @@ def run(
     outcomes: list[Outcome] = []
     with nullcontext() if transcript is None else transcript.open("w", encoding="utf-8") as file:
         for number in wanted:
-            outcome = run_seed(number, seconds, file, engine=engine, beyond=beyond, plant=plant, topology=topology)
+            outcome = run_seed(
+                number, seconds, file, engine=engine, beyond=beyond, plant=plant, topology=topology, business=business
+            )
             outcomes.append(outcome)
             for line in _lines(outcome):
                 say(line)
@@ -232,6 +243,7 @@ def campaign(
     seconds: SecondsOption = None,
     plant: PlantOption = "",
     beyond: BeyondOption = False,
+    business: BusinessOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Live through many seeded worlds in several processes. Exit code 1 on a violation.
@@ -242,17 +254,22 @@ def campaign(
     """
     from p2pledger.sim.campaign import Orders
     from p2pledger.sim.campaign import campaign as live_through
+    from p2pledger.sim.scenario import Scenario
 
     wanted = _range_of(seeds)
     _check(engine, plant)
+    Scenario.draw(0, engine=engine, beyond=beyond, plant=plant, business=business)  # Refuse before any process starts.
     again = f"--engine {engine}" + (f" --plant {plant}" if plant else "") + (" --beyond" if beyond else "")
     again += f" --seconds {seconds}" if seconds is not None else ""
+    again += {None: "", True: " --business", False: " --no-business"}[business]
 
     def failed(violation: Violation) -> None:
         replay = f"p2pledger sim run --seed {violation.seed} {again} --trace FILE"
         say(f"seed {violation.seed} {violation.checker}: {violation.detail}; see it again: {replay}")
 
-    report = live_through(wanted, Orders(engine, seconds, beyond, plant), jobs=jobs, failed=failed, moved=_tell)
+    report = live_through(
+        wanted, Orders(engine, seconds, beyond, plant, business), jobs=jobs, failed=failed, moved=_tell
+    )
     progress, hours = report.progress, report.simulated_s / 3_600
     if report.interrupted:
         say(f"interrupted after {progress.done:,} of {counted(progress.total, 'seed')}; this is what is known")

@@ -15,6 +15,7 @@ from p2pledger.sim.checkers.books import History, replay
 from p2pledger.sim.checkers.bounds import check_bounds
 from p2pledger.sim.checkers.certificates import check_certificates
 from p2pledger.sim.checkers.conservation import check_conservation
+from p2pledger.sim.checkers.debts import check_debts
 from p2pledger.sim.checkers.delivery import check_delivery
 from p2pledger.sim.checkers.finality import check_finality
 from p2pledger.sim.checkers.idle import check_idle
@@ -38,6 +39,7 @@ BOOKKEEPERS: Final[tuple[tuple[str, Callable[[Evidence, History], list[str]]], .
     ("conservation", check_conservation),
     ("validity", check_validity),
     ("certificates", check_certificates),
+    ("debts", check_debts),
 )
 """Those who also want to know what the final chain means according to the second books."""
 _MOST_PER_CHECKER: Final = 5

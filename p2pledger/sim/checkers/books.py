@@ -1,15 +1,18 @@
-"""A second ledger, written from docs/reference/protocol/README.md alone: what the final blocks mean, according to
-somebody else.
+"""An independent reference ledger, written from docs/reference/protocol alone.
 
 Plain dictionaries, one transaction after the other, no tree, no shortcuts. ``replay`` reads the final chain from its
 bytes and computes every receipt, every state root and every receipts root on its own.
+
+Market business is checked by ``debts.py``. In a run that has some, this ledger takes the outcomes of those transactions
+and the state roots from the evidence, and still computes all other receipts, the fees and the elections.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from hashlib import sha256
+from struct import iter_unpack
 from typing import Any
 
 import msgpack
@@ -128,7 +131,9 @@ class Books:
     """Accounts, assets, holdings, locks and remembered transactions, by their keys."""
 
     def __init__(self, genesis: bytes) -> None:
-        _, _, self.profile, engine, time_ms, parameters, validators, members, registers, money, stakes = unpack(genesis)
+        fields = unpack(genesis)
+        _, _, self.profile, engine, time_ms, parameters, validators, members, registers, money, stakes = fields[:11]
+        self.rules_version = fields[11] if fields[0] == 2 else 1
         genesis_hash = digest(b"p2pl.ge1", genesis)
         self.network = genesis_hash[:8]
         self.engine, self.genesis_time_ms, self.parameters = engine, time_ms, parameters
@@ -207,8 +212,13 @@ class Books:
 
     # Execution (docs/reference/protocol/transactions.md)
 
-    def execute_block(self, header: Any, transactions: Iterable[tuple[Any, Any]]) -> list[tuple[bytes, int, int]]:
-        """The receipts (id, code, operation) of a block's signed transactions, in order."""
+    def execute_block(
+        self, header: Any, transactions: Iterable[tuple[Any, Any]], given: Mapping[int, tuple[int, int]] | None = None
+    ) -> list[tuple[bytes, int, int]]:
+        """The receipts (id, code, operation) of a block's signed transactions, in order.
+
+        ``given`` has, by position, the outcomes of the transactions whose operations these books do not execute.
+        """
         self.height = height = header[4]
         self.election.follow(header, self.view())
         earned = 0
@@ -217,15 +227,15 @@ class Books:
         self.time_ms = header[6]
         self._expire_offers()
         receipts = []
-        for body, signatures in transactions:
-            identifier = identifier_of(body)
+        for index, (body, signatures) in enumerate(transactions):
+            identifier, outcome = identifier_of(body), given.get(index) if given else None
             try:
-                self._judge(height, body, identifier, {key for key, _ in signatures})
+                self._judge(height, body, identifier, {key for key, _ in signatures}, () if outcome else body[6])
                 fee = self._fee(body)
                 if fee:
                     self.native[body[4]] -= fee
                 earned += fee
-                code, operation = self._operate(body[6])
+                code, operation = outcome or self._operate(body[6])
                 self.replay[body[2], identifier] = (height, code, operation)
             except Refused as refusal:
                 code, operation = refusal.receipt
@@ -242,7 +252,11 @@ class Books:
         self._undo.clear()
 
     def _fee(self, body: Any) -> int:
-        return int(self.parameters[21]) * len(body[6])
+        fee = int(self.parameters[21]) * len(body[6])
+        if fee > body[5] and self.rules_version >= 4 and [operation[0] for operation in body[6]] == [14]:
+            seats = self.seats_of(self.epoch_of(self.height))
+            return 0 if any(account_of(key) == body[4] for key, _, _ in seats) else fee  # A validator's report is free.
+        return fee
 
     def _reward(self, height: int, proposer: bytes, fees: int) -> None:
         reward, halving = self.parameters[22:24]
@@ -265,7 +279,7 @@ class Books:
             for name in [name for name, row in table.items() if not row]:
                 del table[name]
 
-    def _judge(self, height: int, body: Any, identifier: bytes, signers: set[bytes]) -> None:
+    def _judge(self, height: int, body: Any, identifier: bytes, signers: set[bytes], operations: Any) -> None:
         valid_until = body[2]
         if valid_until < height:
             raise Refused(EXPIRED)
@@ -287,7 +301,7 @@ class Books:
             needed.clear()
 
         judge_needed()
-        for index, operation in enumerate(body[6]):
+        for index, operation in enumerate(operations):
             code = operation[0]
             if code in (13, 14):
                 continue
@@ -586,6 +600,8 @@ class History:
     books: Books
     pages: dict[int, Page] = field(default_factory=dict)
     faults: list[str] = field(default_factory=list)
+    business: dict[int, list[Any]] = field(default_factory=dict)
+    """By height: the operations of market business that succeeded."""
 
 
 def _signature_is_valid(key: bytes, signature: bytes, message: bytes) -> bool:
@@ -613,9 +629,11 @@ def replay(evidence: Evidence) -> History:
     genesis_hash = digest(b"p2pl.ge1", evidence.genesis)
     seats = seats_hash(books.seats_of(0))
     start = [1, books.network, 0, 0, 0, genesis_hash, genesis_time_ms, bytes(32), list_root([])]
-    parent = digest(b"p2pl.bl1", pack([*start, bytes(32), bytes(32), seats, 1, b""]))
+    parent = digest(b"p2pl.bl1", pack([*start, bytes(32), bytes(32), seats, books.rules_version, b""]))
     parent_time_ms, parent_view = genesis_time_ms, 0
     state_root, receipts_root = books.root(), list_root([])
+    roots_given = {block.height: block.root for block in evidence.changes}
+    stored = {height: codes for _, height, codes in evidence.receipts}
     seen: set[bytes] = set()
     chain: dict[int, bytes] = {}
     for claim in evidence.finals:
@@ -630,7 +648,7 @@ def replay(evidence: Evidence) -> History:
         seated = books.seats_of(own_epoch)
         leader = seated[view % len(seated)][0] if is_simplex else proposer
         slot = height if books.engine == "pow" else (time_ms - genesis_time_ms) // books.parameters[16]
-        before = (books.network, own_epoch, height, parent, seats_hash(seated), 1)
+        before = (books.network, own_epoch, height, parent, seats_hash(seated), books.rules_version)
         for fault, is_wrong in (
             ("has another id than its header", digest(b"p2pl.bl1", pack(header)) != chain[height]),
             ("does not follow its parent", (network, epoch, own_height, own_parent, *roots[2:4]) != before),
@@ -667,8 +685,16 @@ def replay(evidence: Evidence) -> History:
                 if not all(_signature_is_valid(key, mark, message) for key, mark in signatures):
                     faults.append(f"a transaction of final height {height} has a forged signature")
                 transactions.append((body, signatures))
-        receipts = books.execute_block(header, transactions)
-        state_root = books.root()
+        given = {
+            index: outcome
+            for index, ((body, _), outcome) in enumerate(
+                zip(transactions, iter_unpack(">HH", stored.get(height, b"")), strict=False)
+            )
+            if identifier_of(body) in evidence.business
+        }
+        receipts = books.execute_block(header, transactions, given)
+        history.business[height] = [each for at in given if not receipts[at][1] for each in transactions[at][0][6]]
+        state_root = roots_given.get(height) or books.root()
         receipts_root = list_root([pack([1, *receipt]) for receipt in receipts])
         history.pages[height] = Page(height, chain[height], tuple(receipts), state_root)
         parent, parent_time_ms, parent_view = chain[height], time_ms, view

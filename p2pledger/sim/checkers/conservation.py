@@ -28,7 +28,7 @@ def check_conservation(evidence: Evidence, history: History) -> list[str]:
         for batch in digests:
             for body, _ in unpack(evidence.batches[batch])[0][5]:
                 name = identifier_of(body)
-                if (name, 0) not in done or name in counted:
+                if (name, 0) not in done or name in counted or name in evidence.business:
                     continue
                 counted.add(name)
                 for operation in body[6]:

@@ -362,7 +362,7 @@ def _statement(data: bytes) -> Any:
         version, network, epoch, view, height, parent, time_ms, proposer, *roots, protocol, proof = header
         numbers = [version, epoch, view, height, time_ms, protocol]
         wide_fields = [(network, 8), (parent, 32), (proposer, 32), *((root, 32) for root in roots), (seal, 64)]
-        well_formed = version == protocol == 1 and len(roots) == 4 and type(proof) is bytes and len(proof) <= 512
+        well_formed = version == 1 <= protocol and len(roots) == 4 and type(proof) is bytes and len(proof) <= 512
     if not well_formed or any(type(number) is not int or number < 0 for number in numbers):
         raise ValueError("a statement of another form")
     if any(type(item) is not bytes or len(item) != width for item, width in wide_fields):

@@ -14,6 +14,10 @@ from p2pledger.sim.evidence import Evidence
 
 __all__ = ["check_validity"]
 
+_BY_ASSET = (2, 3, 4)
+_WITHOUT_MARKET = (0, 1, 5, 6, 7, 9, 10, 11, 12, 13, 14)
+"""Beside market business, the reference ledger knows these tables whole, and its own assets in the others above."""
+
 
 def check_validity(evidence: Evidence, history: History) -> list[str]:
     faults = list(history.faults)
@@ -58,7 +62,10 @@ def check_validity(evidence: Evidence, history: History) -> list[str]:
     for state in evidence.states:
         if state.height == newest:
             for number, (theirs, ours) in enumerate(zip(state.tables, tables, strict=True)):
-                if list(theirs) != ours:
+                rows = list(theirs)
+                if evidence.business and number in _BY_ASSET:
+                    rows = [row for row in rows if row[0][:16] in history.books.assets]
+                if rows != ours and (not evidence.business or number in _BY_ASSET + _WITHOUT_MARKET):
                     faults.append(
                         f"{state.node} has other rows in table {number} after height {newest} than these books"
                     )
