@@ -274,3 +274,17 @@ def test_rounding_never_asks_for_more_than_was_got() -> None:
 )
 def test_an_ex_day_that_does_not_fit_is_refused_by_name(terms: dict[str, Any], rule: str) -> None:
     market().refuse("bad_action", coupon(**terms), "issuer", "csdc", rule=rule)
+
+
+def test_an_unsolicited_delivery_puts_no_debt_on_its_receiver() -> None:
+    """Bob returns shares that he never asked for. Their sender must not be able to debit him their dividend."""
+    world = market()
+    fund(world, dividend(world, ex_day=TODAY + 1, record_day=TODAY + 1, payment_day=TODAY + 2))
+    run_to(world, at(TODAY + 1, 1))
+    gift = instruct("alice", [leg("alice", "bob", SHARE, 100)], trade_day=TODAY + 1, settle_day=TODAY + 1)
+    world.do([gift, settle(gift.id, "alice")], "alice")
+    world.do(Transfer(account("bob"), account("alice"), SHARE, 100), "bob")
+    before = money_of(world)
+    for day in (3, 4):
+        run_to(world, at(TODAY + day))
+    assert (gains(world, before), claims(world)) == ({"alice": 15_000, "carol": 15_000}, 0)

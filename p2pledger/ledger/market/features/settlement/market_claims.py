@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache, partial
 from itertools import islice
 from typing import ClassVar, Final
 
@@ -34,6 +35,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     payment_for,
     require_action,
 )
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.obligations.income import assign_unpaid, issuer_debt_id
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, obligation, owe
 from p2pledger.ledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow, LegRow
@@ -81,6 +83,7 @@ def note_claims(
     books: Books, place: BlockContext, instruction: bytes, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
     """Writes down what a trade that settles now makes its sides owe each other."""
+    agreed = cache(partial(_agreed_parties, books, row, legs))
     for index, leg in enumerate(legs):
         if not require_asset(books, leg.asset).flags & AssetFlag.CLAIMS:
             continue
@@ -96,10 +99,17 @@ def note_claims(
             if not brings_claim(action, row.trade_day, row.settle_day, place.time_ms):
                 continue
             is_bought_without = not action.is_recorded_by(place.time_ms)
+            if is_bought_without and place.has(Gate.CLAIMS_NEVER_LAPSE) and holder_of(books, leg.taker) not in agreed():
+                continue  # Anybody can deliver to any account, and must not put a debt on it that way.
             debtor, creditor = (leg.taker, leg.giver) if is_bought_without else (leg.giver, leg.taker)
             key = MarketClaim.key(instruction, index.to_bytes(4, "big"), identifier)
             books.put(MarketClaim, key, MarketClaim(debtor, creditor, leg.amount))
             schedule(books, max(action.pay_ms, place.time_ms), DueKind.PAY_CLAIMS, instruction)
+
+
+def _agreed_parties(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
+    """Return the parties of the accounts that have agreed to a settled instruction."""
+    return {holder_of(books, each) for each in (row.by, row.counterparty, *(leg.giver for leg in legs)) if each}
 
 
 def claims_end_ms(books: Books, row: ActionRow) -> int:

@@ -15,6 +15,7 @@ from math import floor
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim, OpenAction
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.ledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
@@ -133,8 +134,12 @@ class Income:
         for key, was, row in block.changed(InstructionRow):
             is_settled = row is not None and row.is_principal and row.settlement is Settlement.SETTLED
             if is_settled and (was is None or was.settlement is not Settlement.SETTLED):
-                for _, leg in block.after.rows(LegRow, key):
-                    self._trade(row, leg, block.time_ms)
+                legs = [leg for _, leg in block.after.rows(LegRow, key)]
+                signers = row.by, row.counterparty, *(leg.giver for leg in legs)
+                agreed = {holder_of(block.after, each) for each in signers if each}
+                for leg in legs:
+                    is_bound = block.rules_version < 5 or holder_of(block.after, leg.taker) in agreed
+                    self._trade(row, leg, block.time_ms, is_bound)
         for identifier, action in list(self.actions.items()):
             if not action.unsettled_ms:
                 continue
@@ -145,7 +150,7 @@ class Income:
                 self.counts["corporate actions reconciled"] += 1
                 self.counts["corporate actions reconciled with market claims"] += bool(action.claims and action.holders)
 
-    def _trade(self, trade: InstructionRow, leg: LegRow, time_ms: int) -> None:
+    def _trade(self, trade: InstructionRow, leg: LegRow, time_ms: int, is_receiver_bound: bool) -> None:
         for action in self.actions.values():
             terms, is_recorded = action.row.terms, action.holders is not None
             if terms.asset != leg.asset or terms.kind is ActionKind.REDEMPTION:
@@ -157,7 +162,7 @@ class Income:
             if is_recorded and is_buyers:
                 action.claims.append((leg.giver, leg.taker, leg.amount))
                 action.unsettled_ms = action.unsettled_ms or time_ms
-            elif not is_recorded and not is_buyers and time_ms >= action.row.ex_ms:
+            elif not is_recorded and not is_buyers and time_ms >= action.row.ex_ms and is_receiver_bound:
                 action.claims.append((leg.taker, leg.giver, leg.amount))
 
 
