@@ -12,6 +12,7 @@ from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import Eligible, ReleaseCollateral
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
@@ -412,3 +413,40 @@ def test_a_rate_change_agreed_under_version_4_keeps_interest_beyond_64_bits() ->
     assert f"the repurchase price is {price} CNY@ICBC" in line(world, repo).next
     repos.until(world, 2)
     assert f"the repurchase price is {price} CNY@ICBC" in line(world, *line(world, repo).successors).next
+
+
+@pytest.mark.parametrize(("is_funded", "penalty"), [(True, 0), (False, 100)])
+def test_a_short_backlog_over_midnight_costs_a_penalty_only_if_the_payer_is_still_short(
+    is_funded: bool, penalty: int
+) -> None:
+    world = founded(due_per_block=1)
+    identifier = short_loan(world, **COSTLY)
+    world.wait_until(at(TODAY + 2))
+    world.wait_until(at(TODAY + 2, 1, 50))  # The hourly retries fall ten minutes before each hour from now on.
+    while (due_ms := next_due_ms(world.version)) < at(TODAY + 2, 23):
+        world.wait_until(due_ms)
+    world.do([offer("alice", expires_ms=at(TODAY + 2, 23, 40)) for _ in range(4)], "alice")
+    funding = Transfer(account("dave"), account("bob"), CASH, 20_000)
+    if is_funded:
+        world.do(funding, "dave")
+    for minute in range(41, 90, 10):
+        world.wait_until(at(TODAY + 2, 23, minute))
+    if not is_funded:
+        world.do(funding, "dave")
+    live(world)
+    assert (row_of(world, identifier).status, world.free("bob", CASH)) == (ContractStatus.ENDED, 10_000 - penalty)
+
+
+def test_redemption_money_beyond_64_bits_on_collateral_is_owed_once() -> None:
+    """The issuer pays nothing. Bob has passed the bonds on, so he has no claim to assign, and owes all their money."""
+    world, units = repo_market(), 2**62
+    world.do(Issue(BOND, repos.ALICE, units), "issuer")
+    repo = repos.started(world, units=units, cash=1, end_day=TODAY + 60)
+    world.do(Transfer(repos.BOB, account("carol"), BOND, units + 1_000), "bob")
+    announced(world, kind=ActionKind.REDEMPTION, calendar="TARGET", per=1, amount=10)
+    for day in (35, 36):
+        repos.until(world, day)
+        [debt] = [row for _, row in world.books.rows(Obligation) if row.debtor == repos.BOB]
+        paid = 50_000 - 1 - world.free("bob", CASH)
+        assert (debt.creditor, debt.amount + paid) == (repos.ALICE, 10 * units - U64_MAX)
+        assert (line(world, repo).asset, line(world, repo).units) == (CASH, U64_MAX)

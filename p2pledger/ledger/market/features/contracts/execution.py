@@ -197,7 +197,7 @@ def _is_prepaid(books: Books, row: ContractRow, contract: Contract) -> bool:
 
 def _attempt(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
     """As ``_collect``. If a backlog delayed the task, repeat it with that time on the clocks of the late sides."""
-    mark, queued_ms = books.mark(), delay_ms(place, row.next_ms) - outage_ms(books, place, row.next_ms)
+    mark, queued_ms = books.mark(), delay_ms(books, place, row.next_ms) - outage_ms(books, place, row.next_ms)
     cost = _collect(books, place, row, contract)
     after = books.row(ContractRow, ContractRow.key(row.terms.id))
     if not queued_ms or after is None or after.status is not ContractStatus.LATE:

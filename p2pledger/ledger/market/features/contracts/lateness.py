@@ -26,7 +26,7 @@ from p2pledger.ledger.market.features.contracts.terms import (
     end_of,
     unit_of,
 )
-from p2pledger.ledger.market.holdings.backlog import pauses_since
+from p2pledger.ledger.market.holdings.backlog import backlog_of, pauses_since
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag
@@ -117,14 +117,16 @@ def is_blocked(books: Books, asset: bytes) -> bool:
 
 def outage_ms(books: Books, place: BlockContext, due_ms: int) -> int:
     """Return the time since the start of an outage of over an hour that delayed a task due at ``due_ms``; else 0."""
-    pauses = pauses_since(books, place, due_ms, RETRY_MS) if delay_ms(place, due_ms) else []
+    pauses = pauses_since(books, place, due_ms, RETRY_MS) if delay_ms(books, place, due_ms) else []
     return place.time_ms - pauses[0].start_ms if pauses else 0
 
 
-def delay_ms(place: BlockContext, due_ms: int) -> int:
-    """Return how late a task that was due at ``due_ms`` runs, if that is over an hour; else 0."""
-    late_ms = place.time_ms - due_ms
-    return late_ms if due_ms and late_ms > RETRY_MS and place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) else 0
+def delay_ms(books: Books, place: BlockContext, due_ms: int) -> int:
+    """Return how late a task that was due at ``due_ms`` runs, in a backlog or after over an hour; else 0."""
+    if not due_ms or not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+        return 0
+    late_ms = max(0, place.time_ms - due_ms)
+    return late_ms if late_ms > RETRY_MS or backlog_of(books) is not None else 0
 
 
 def start_clocks(books: Books, place: BlockContext, row: ContractRow, due_ms: int) -> ContractRow:
@@ -140,7 +142,7 @@ def start_clocks(books: Books, place: BlockContext, row: ContractRow, due_ms: in
 def advance_clocks(books: Books, place: BlockContext, row: ContractRow) -> ContractRow:
     """Add the time since the last attempt, less the delay of this one, to the clocks that were running."""
     lost_ms = outage_ms(books, place, row.next_ms)
-    run_ms = max(0, place.time_ms - row.tried_ms - delay_ms(place, row.next_ms))
+    run_ms = max(0, place.time_ms - row.tried_ms - delay_ms(books, place, row.next_ms))
     clocks = [
         each if each.is_stopped else Clock(each.account, each.time_ms + run_ms, lost_ms > 0) for each in row.clocks
     ]
