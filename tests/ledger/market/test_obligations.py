@@ -335,3 +335,36 @@ def test_reports_on_a_party_do_not_read_each_debt() -> None:
     assert list(views.cash_flows(read, {pool, account("broker")})) == []
     assert [(line.creditor, str(line.overdue)) for line in exposures(read, party=CAROL)] == [("dave", "0.07")]
     assert state.rows < 10
+
+
+def test_units_that_a_freeze_kept_from_the_creditors_are_reserved_when_it_ends() -> None:
+    world = founded()
+    freeze = by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=CASH, quantity=45_000)
+    world.do(freeze, "regulator", "court")
+    owed(world, (ALICE, DAVE, 8_000))
+    retry(world)
+    world.do(release(freeze), "regulator", "court")
+    world.refuse("insufficient_free", Transfer(ALICE, CAROL, CASH, 42_001), "alice", rule="reserved for obligations")
+    world.do(Transfer(ALICE, CAROL, CASH, 42_000), "alice")
+
+
+def test_reserved_units_pay_no_debt_ahead_of_an_older_one() -> None:
+    """Otherwise a debt to a friend, or to the debtor's own second account, would carry its receipts away."""
+    world = founded()
+    older, newer = owed(world, (DAVE, BOB, 500), (DAVE, CAROL, 10**6))
+    retry(world)
+    received, rule = Transfer(ALICE, DAVE, CASH, 300), "reserved for obligations"
+    world.refuse("insufficient_free", [received, PayObligation(DAVE, newer, CASH, 300)], "alice", "dave", rule=rule)
+    world.do([received, PayObligation(DAVE, older, CASH, 300)], "alice", "dave")
+
+
+def test_an_issuer_cannot_prefer_one_holder_with_money_that_awaits_distribution() -> None:
+    world, issuer = founded(), account("issuer")
+    action = announced(world)
+    run_to(world, at(TODAY + 32))
+    debt = obligation_id(issuer, ALICE, CASH, DebtCause.INCOME, action.id)
+    other = obligation_id(issuer, BOB, CASH, DebtCause.INCOME, action.id)
+    for each in (debt, other):
+        payment = [Transfer(CAROL, issuer, CASH, 15_000), PayObligation(issuer, each, CASH, 15_000)]
+        world.refuse("insufficient_free", payment, "carol", "issuer", rule="reserved for obligations")
+    world.do([Transfer(CAROL, issuer, CASH, 30_000), PayObligation(issuer, debt, CASH, 15_000)], "carol", "issuer")

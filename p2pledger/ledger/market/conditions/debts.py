@@ -59,7 +59,7 @@ class Collection(PartRow):
 class Payable(PartRow):
     """Under a debtor and an asset: the sum of its due debts to other parties (big-endian).
 
-    ``reserved`` is the number of its free units that these debts may claim.
+    ``reserved`` is the number of its free units that these debts may claim, including those that an order holds.
     """
 
     table: ClassVar[Table] = Table.OBLIGATIONS
@@ -88,21 +88,20 @@ def collect_at(books: Books, reference: bytes, queue: Collection, time_ms: int) 
     schedule(books, time_ms, DueKind.COLLECT_DEBTS, reference)
 
 
-def reserved_for_debts(books: Books, account: bytes, asset: bytes) -> int:
-    """Return the free units that an account may not use. An omnibus account has none: its customers' pass through."""
+def reserved_for_debts(books: Books, place: BlockContext, account: bytes, asset: bytes) -> int:
+    """Return the disposable units that an account may not use. An omnibus account has none: customers' units pass."""
     row = books.row(Payable, Payable.key(account, asset))
-    if row is None or is_omnibus(books, account):
+    if row is None or not row.reserved or is_omnibus(books, account):
         return 0
-    return min(row.reserved, int.from_bytes(row.total, "big"))
+    held = books.holding(asset, account).free - disposable(books, place, asset, account)
+    return min(max(0, row.reserved - held), int.from_bytes(row.total, "big"))
 
 
-def reserve(
-    books: Books, place: BlockContext, account: bytes, asset: bytes, change: int | None = None, *, exempt: int = 0
-) -> None:
-    """Change a debtor's reserved units, within its disposable ones less ``exempt``. No ``change`` reserves all."""
+def reserve(books: Books, account: bytes, asset: bytes, change: int | None = None, *, exempt: int = 0) -> None:
+    """Change a debtor's reserved units, within its free ones less ``exempt``. No ``change`` reserves all."""
     key = Payable.key(account, asset)
     if (row := books.row(Payable, key)) is not None:
-        units = disposable(books, place, asset, account) - exempt
+        units = books.holding(asset, account).free - exempt
         units = max(0, units if change is None else min(units, row.reserved + change))
         if units != row.reserved:
             books.put(Payable, key, replace(row, reserved=units))
@@ -122,7 +121,7 @@ class DebtGuard:
         source, asset = movement.source, movement.asset
         if source is None or movement.source_spot != FREE_SPOT:
             return
-        reserved = reserved_for_debts(books, source, asset)
+        reserved = reserved_for_debts(books, place, source, asset)
         if reserved and disposable(books, place, asset, source) - movement.amount < reserved:
             raise Refused(Reason.INSUFFICIENT_FREE, rule="reserved for obligations")
 
@@ -132,13 +131,13 @@ class DebtGuard:
     def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
         source, target, asset = movement.source, movement.target, movement.asset
         if source is not None and movement.source_spot == FREE_SPOT:
-            reserve(books, place, source, asset, 0)
+            reserve(books, source, asset, 0)
         if target is None or movement.target_spot != FREE_SPOT:
             return
         if target == source:
-            reserve(books, place, target, asset, 0, exempt=movement.amount)
+            reserve(books, target, asset, 0, exempt=movement.amount)
         else:
-            reserve(books, place, target, asset, movement.amount)
+            reserve(books, target, asset, movement.amount)
         if not _may_circle(books, movement):
             wake(books, place, target, asset)
 

@@ -495,7 +495,7 @@ def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: Action
 def _draw_available(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> None:
     """Pay in the issuer's free money, except that which its older debts reserve, so that all holders share it."""
     issuer, money = row.terms.by, row.terms.money
-    free = max(0, disposable(books, place, money, issuer) - reserved_for_debts(books, issuer, money))
+    free = max(0, disposable(books, place, money, issuer) - reserved_for_debts(books, place, issuer, money))
     mark = books.mark()
     try:
         _pay_in(books, place, identifier, row, min(row.missing, free), 0)

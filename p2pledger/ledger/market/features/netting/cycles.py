@@ -213,7 +213,7 @@ def available(books: Books, place: BlockContext, position: bytes, cause: Cause =
         held = sum(each.amount for each in holds_on(books, place, asset, account, FREE_SPOT) if each.stay)
         free -= max(held, allocated(books, account, asset))
         if cause is Cause.OWNER:
-            free = max(min(free, 0), free - reserved_for_debts(books, account, asset))
+            free = max(min(free, 0), free - reserved_for_debts(books, place, account, asset))
     return free
 
 

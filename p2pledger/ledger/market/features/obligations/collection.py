@@ -54,15 +54,23 @@ _RETRY_MS: Final = (60_000, 600_000, 3_600_000, 21_600_000)
 def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amount: int, operation: int = 0) -> None:
     """Pay at most the open amount from the free units of ``source``. The caller undoes a refused payment."""
     row = claim_income(books, place, identifier, listed(books, identifier))
+    may_use_reserved = source == row.debtor and (not operation or _is_next(books, row))
     reduce(books, identifier, row, amount)
-    if source == row.debtor:
-        reserve(books, place, source, row.asset, -amount)
+    if may_use_reserved:
+        reserve(books, source, row.asset, -amount)
     move(books, place, Movement(row.asset, source, FREE_SPOT, row.creditor, FREE_SPOT, amount, Cause.OWNER, operation))
     if row.customer:
         credit_customer(books, row.creditor, row.asset, row.customer, amount)
     # The debt guard does not wake the creditor's queue after a collection. A full payment cannot be repeated.
     if amount == row.amount:
         wake(books, place, row.creditor, row.asset)
+
+
+def _is_next(books: Books, row: Obligation) -> bool:
+    """Return whether no debt ranks before or beside this one, so that paying it prefers no creditor."""
+    first, _ = next(books.rows(OwedBy, OwedBy.prefix(row.debtor, row.asset)))
+    income = int.from_bytes(queue_of(books, row.debtor, row.asset).income, "big")
+    return first == row.queue_key and (row.cause is not DebtCause.INCOME or income == row.amount)
 
 
 def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -101,7 +109,7 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
         if not after:
             queue = replace(queue, rounds=queue.rounds + 1, distribution=())
         collect_at(books, reference, replace(queue, after=after), again_ms)
-        reserve(books, place, debtor, asset)
+        reserve(books, debtor, asset)
     return len(batch) * (1 + actions // 8)
 
 

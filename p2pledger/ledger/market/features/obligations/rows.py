@@ -180,7 +180,7 @@ def owe(
     else:
         row = claim_income(books, place, identifier, row)
     _change_amount(books, identifier, row, amount)
-    reserve(books, place, debtor, asset)
+    reserve(books, debtor, asset)
     # Unlike ``wake``, this moves the task behind the next batch of a corporate action, whose holders rank equally.
     collect_at(books, collection_id(debtor, asset), replace(queue_of(books, debtor, asset), rounds=0), place.time_ms)
 
