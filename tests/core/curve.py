@@ -31,6 +31,7 @@ class Case:
     valid: bool
 
 
+@cache  # The oracle takes milliseconds, and each level asks for the same cases.
 def case(key: bytes, signature: bytes, message: bytes) -> Case:
     return Case(key, signature, message, verify_zip215(key, signature, message))
 
