@@ -176,6 +176,10 @@ class Driver:
         self._inbox_bytes += _EVENT_BYTES
         self._inbox.appendleft(event)
 
+    def recheck_timer(self) -> None:
+        """Compare the timer with the clock again at the next checkpoint. An idle node would sleep through a jump."""
+        self._wake.set()
+
     def stop(self) -> None:
         """Step no more; ``run`` returns when everything that was asked for is stored."""
         self._is_stopping = True

@@ -127,6 +127,7 @@ class RunningServer:
 
     def skew(self, skew_ms: float) -> None:
         """Let the node's clock be so far ahead of the machine's, or behind it."""
+        self._driver.recheck_timer()
         self._clock.skew(skew_ms)
 
     def skip_time(self, start_ms: int, end_ms: int) -> None:

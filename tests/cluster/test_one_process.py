@@ -2,6 +2,7 @@
 
 import os
 import threading
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from p2pledger.api.ledger import Ledger
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.node import NodeFailed
 from p2pledger.primitives.errors import InvalidInput
+from tests.cluster.waiting import wait_at_rest
 
 pytestmark = pytest.mark.slow
 
@@ -75,3 +77,19 @@ async def test_an_interruption_of_the_program_leaves_nothing_behind(tmp_path: Pa
     assert patience.cancelled_caught
     async with Cluster(directory=tmp_path, processes=False) as cluster:
         assert [node.state for node in cluster.ps()] == ["running", "running"]
+
+
+async def test_an_idle_node_runs_the_tasks_that_an_advance_makes_due() -> None:
+    """No client is connected, so no message makes the node look at its clock."""
+    async with Cluster(1, seed=7, processes=False) as cluster:
+        expires = (datetime.now(UTC) + timedelta(days=1)).strftime("%Y-%m-%dT%H:%M:%SZ")
+        terms = {"account": "broker-1", "asset": BOND, "amount": 5, "beneficiary": "broker-2", "after_height": 10**9}
+        ledger = await cluster.ledger("broker-1")
+        (await ledger.do("open_escrow", **terms, expires_ms=expires)).check()
+        ledger.client.hang_up()
+        height = await wait_at_rest(cluster)
+        await trio.sleep(2)  # The node's last timers run out.
+        cluster.advance(timedelta(days=2))
+        with trio.fail_after(15):
+            while (await cluster.node(cluster.nodes[0]).standing()).height == height:  # noqa: ASYNC110
+                await trio.sleep(0.05)
