@@ -10,7 +10,7 @@ from p2pledger.cluster.remote import Remote, table_rows
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.rules_in_force import RulesRow
 from p2pledger.ledger.tables import Table, ValidatorsRow
-from p2pledger.primitives.chain.activation import FIRST_RULES, rules_message
+from p2pledger.primitives.chain.activation import rules_message
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.versions import Gate
@@ -37,7 +37,7 @@ async def rules_standing(remote: Remote, node: str = "") -> RulesStanding:
     genesis = remote.consortium.genesis
     async with remote.connect(node=node) as client:
         height, tables = await table_rows(client, (Table.VALIDATORS,))
-        in_force = FIRST_RULES
+        in_force = genesis.rules
         if height:
             in_force = Block.decode((await client.block(height)).block).header.protocol_version
         activated: dict[int, int] = {}

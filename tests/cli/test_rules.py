@@ -4,6 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger import Cluster
+from p2pledger.cluster.remote import Remote
+from p2pledger.cluster.rules import rules_standing
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.cli.commands import Command
 
@@ -50,3 +53,9 @@ def test_a_version_of_the_rules_from_its_proposal_to_the_nodes(p2pledger: Comman
         assert p2pledger("rules", "submit", file, *place).code == 3
     finally:
         assert p2pledger("cluster", "down", *place).code == 0
+
+
+async def test_a_network_without_blocks_has_the_rules_of_its_genesis(tmp_path: Path) -> None:
+    async with Cluster(1, seed=7, directory=tmp_path / "ledger", opening=False, rules=4, processes=False):
+        standing = await rules_standing(Remote(tmp_path / "ledger"))
+    assert (standing.height, standing.in_force) == (0, 4)
