@@ -14,6 +14,13 @@ from p2pledger.primitives.errors import InvalidInput
 __all__ = ["NOTHING", "Observed", "Unplanned"]
 
 
+class UnnamedValue(InvalidInput):
+    """The terms need a price or rate and do not name it. Rules version 4 admits such terms."""
+
+    def __init__(self, term: str) -> None:
+        super().__init__(f"{term} is missing", code="not_observed")
+
+
 @dataclass(frozen=True, slots=True)
 class Unplanned:
     """An event of no schedule, such as a call (``XD``), or of another contract, such as its default (``CE``)."""
@@ -38,6 +45,8 @@ class Observed:
         published = self.values.get(code, ())
         place = bisect_right(published, moment, key=lambda each: each[0])
         if not place:
+            if not isinstance(code, str):
+                raise UnnamedValue(term)
             what = f"no value of {code!r} is known for {moment_text(moment)}"
             hint = f"Add it to dataObserved or by --assume, or correct {term}"
             raise InvalidInput(what, why=f"{term} names it", hint=hint, code="not_observed")

@@ -39,7 +39,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, IssueClaim, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import Contracts, Tasks, UnitsLine, unpack
-from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.dates import day_text, time_text
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, World, account, founded, opened
 from tests.ledger.market.trading import TODAY, at, calendar, salt
@@ -392,6 +392,19 @@ def test_after_the_grace_a_late_payment_costs_more() -> None:
     world.do(Transfer(account("dave"), account("bob"), CASH, 2_000), "dave")
     assert run(world, identifier, at(TODAY + 185 + 3 + 10, 2)).status is ContractStatus.RUNNING
     assert changes(world, before) == {("alice", "cash"): 1_515, ("bob", "cash"): 485, ("dave", "cash"): -2_000}
+
+
+def test_the_task_of_a_late_payer_names_the_time_of_its_default() -> None:
+    world = founded()
+    identifier = begun(world, agreed(**loan(delinquencyPeriod="P2D")))
+    run(world, identifier, at(TODAY + 1))
+    emptied(world, "bob")
+    run(world, identifier, at(TODAY + 186))
+    [task] = told(world, Tasks, "tasks", account("bob")).lines
+    deadline_ms = at(TODAY + 185 + 3 + 2, 0)
+    assert task.sentence.endswith(f"; the deadline of bob is {time_text(deadline_ms)}")
+    assert run(world, identifier, deadline_ms - 1).status is ContractStatus.LATE
+    assert run(world, identifier, deadline_ms + 3_600_000).status is ContractStatus.DEFAULTED
 
 
 def test_neither_side_can_pay_and_nobody_loses_anything() -> None:

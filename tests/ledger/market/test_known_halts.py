@@ -7,10 +7,11 @@ from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.ledger.market.features.contracts.execution import ContractStatus
 from p2pledger.primitives.chain.transactions import Lock, Release
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.text.dates import day_text
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import SHARE, account, founded
-from tests.ledger.market.test_contracts import agreed, begun, loan, run
+from tests.ledger.market.test_contracts import agreed, begun, loan, run, told
 from tests.ledger.market.trading import TODAY, at, calendar, matched
 
 CAROL, DEALER, DAVE = account("carol"), account("dealer"), account("dave")
@@ -65,3 +66,8 @@ def test_a_loan_of_version_4_without_a_rate_name_waits():
     assert run(world, identifier, at(TODAY + 7, 2)).status is ContractStatus.UNTOLD
     world.rules_version = 5
     assert run(world, identifier, at(TODAY + 7, 4)).status is ContractStatus.UNTOLD
+    assert told(world, Tasks, "tasks", account("auditor")).lines == (), "no publisher can supply an unnamed rate"
+    for side in ("alice", "bob"):
+        [task] = told(world, Tasks, "tasks", account(side)).lines
+        assert task.what == "end_contract"
+        assert task.sentence.startswith("marketObjectCodeOfRateReset is missing from the terms")

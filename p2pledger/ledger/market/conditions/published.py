@@ -7,7 +7,7 @@ from typing import ClassVar, Final
 
 from p2pledger.contracts.decimals import number_of
 from p2pledger.contracts.moments import DAY
-from p2pledger.contracts.observed import Observed
+from p2pledger.contracts.observed import Observed, UnnamedValue
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
@@ -58,8 +58,8 @@ class Published(Observed):
         assert self.books is not None, "nothing is told without books"
         day = moment // DAY
         for publisher in self.publishers:
-            if not isinstance(code, str):  # Rules version 4 admits terms that need a value and do not name it.
-                raise InvalidInput(f"{term} is missing", code="not_observed")
+            if not isinstance(code, str):
+                raise UnnamedValue(term)
             begin, after = PublishedValue.prefix(publisher, _digest(code)), published_key(publisher, code, day + 1)
             row = next((row for _, row in self.books.rows(PublishedValue, begin, after)), None)
             if row is not None and row.day + self.greatest_age >= day:

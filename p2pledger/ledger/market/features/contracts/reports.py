@@ -28,7 +28,7 @@ from p2pledger.ledger.market.features.contracts.rows import (
     require_contract,
 )
 from p2pledger.ledger.market.features.contracts.terms import running
-from p2pledger.ledger.market.features.contracts.views import margin_needs, needed_by
+from p2pledger.ledger.market.features.contracts.views import margin_needs, next_step
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.primitives.errors import InvalidInput
@@ -53,10 +53,7 @@ def _contract_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> I
     row = require_contract(read.books, identifier)
     if row.status is ContractStatus.RUNNING:
         return
-    needed, what = needed_by(read, row)
-    operation = "transfer" if row.status is ContractStatus.LATE else "publish_value"
-    if row.blocked and row.status is ContractStatus.LATE:
-        operation = "release_collateral"
+    operation, needed, what = next_step(read, row)
     for account in needed & accounts:
         yield TaskLine(operation, identifier, account, row.next_ms, what)
 

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from p2pledger.contracts.moments import day_of
+from p2pledger.contracts.observed import UnnamedValue
 from p2pledger.contracts.running import State
+from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.market.features.contracts.rows import (
     ContractOf,
     ContractRow,
@@ -10,6 +13,7 @@ from p2pledger.ledger.market.features.contracts.rows import (
     MarginRow,
     pledges_of,
 )
+from p2pledger.ledger.market.features.contracts.terms import calendar_of, end_of
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput
@@ -121,11 +125,17 @@ def margin_needs(read: Reading, row: ContractRow, margin: MarginRow) -> tuple[se
 
 def needed_by(read: Reading, row: ContractRow) -> tuple[set[bytes], str]:
     """Whom a contract waits for, and what they have to do."""
-    again = f"the ledger tries again at {time_text(row.next_ms)}"
+    return next_step(read, row)[1:]
+
+
+def next_step(read: Reading, row: ContractRow) -> tuple[str, set[bytes], str]:
+    """Return the operation that a stalled contract waits for, the accounts that can send it, and a description."""
+    again, publishers = f"the ledger tries again at {time_text(row.next_ms)}", row.terms.publishers
     if row.blocked and row.status is ContractStatus.UNTOLD:
-        return set(row.terms.publishers), untold_text(read, row.terms.publishers, row.blocked, row.next_ms)
+        return "publish_value", set(publishers), untold_text(read, publishers, row.blocked, row.next_ms)
     if row.blocked:
-        return _blocked(row, row.blocked)
+        return "release_collateral", *_blocked(row, row.blocked)
+    operation = "transfer" if row.status is ContractStatus.LATE else "publish_value"
     if row.owed:
         owed = "; ".join(
             f"{read.called(each.payer)} has to pay {amount_text(each.total, read.decimals(each.asset))} "
@@ -133,10 +143,24 @@ def needed_by(read: Reading, row: ContractRow) -> tuple[set[bytes], str]:
             for each in row.owed
         )
         late = {each.account for each in row.clocks if not each.is_stopped}
-        return late or {each.payer for each in row.owed}, f"{owed}; {again}"
-    state = State.decode(row.state)
+        return operation, late or {each.payer for each in row.owed}, f"{owed}; {again}{_deadlines(read, row)}"
     try:
-        row.contract(read.books, read.place).step(state)
+        row.contract(read.books, read.place).step(State.decode(row.state))
+    except UnnamedValue as error:
+        text = f"{error.what} from the terms, so no payment can be calculated; both sides have to end the contract"
+        return "end_contract", {row.terms.by, row.terms.other}, text
     except InvalidInput as error:
-        return set(row.terms.publishers), untold_text(read, row.terms.publishers, error.what, row.next_ms)
-    return set(), again
+        return operation, set(publishers), untold_text(read, publishers, error.what, row.next_ms)
+    return operation, set(), again
+
+
+def _deadlines(read: Reading, row: ContractRow) -> str:
+    """Say when each late side runs out of time, if its clock does not stop before."""
+    terms = Terms.decode(row.terms.terms)
+    last_day = day_of(end_of(end_of(row.owed_at, terms.gracePeriod), terms.delinquencyPeriod))
+    end_ms = calendar_of(read.books, terms).time_ms(last_day, 0)
+    return "".join(
+        f"; the deadline of {read.called(each.account)} is {time_text(row.tried_ms + max(0, end_ms - each.time_ms))}"
+        for each in row.clocks
+        if not each.is_stopped
+    )
