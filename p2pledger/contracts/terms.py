@@ -83,6 +83,8 @@ def _one_of(*choices: str, **spellings: str) -> Kind:
     def read(given: str) -> str:
         text = given.strip().upper()
         text = spellings.get(text, text)
+        if text not in choices and len(choices) == 1:
+            raise ValueError(f"{given!r} is not supported, only {choices[0]}")
         if text not in choices:
             raise ValueError(f"{given!r} is none of {', '.join(choices)}")
         return text
@@ -342,8 +344,10 @@ def _name_of(written: str, where: str) -> str:
     if name := _NAMES.get(written.strip().lower()):
         return name
     near = get_close_matches(written[:60], _NAMES.values(), 1)
-    hint = f"Did you mean {near[0]}?" if near else "'p2pledger contract terms' lists them"
-    raise InvalidInput(f"there is no term {written[:60]!r}", where=where, hint=hint, code="unknown_term")
+    hint = f"Did you mean {near[0]}?" if near else "'p2pledger contract terms' lists the supported terms"
+    raise InvalidInput(
+        f"the term {written[:60]!r} is unknown or not supported", where=where, hint=hint, code="unknown_term"
+    )
 
 
 def _value(kind: Kind, given: Any) -> Any:

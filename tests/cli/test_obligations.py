@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from p2pledger import Cluster
+from p2pledger.cli.trading.obligations import _source
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.cli.commands import Command
 
@@ -97,3 +98,8 @@ async def test_unfunded_coupons_are_owed_until_their_parties_end_them(p2pledger:
         await run_alone("broker-6", f"market pay-obligation --source broker-6 {terms} 50000")
         await run_alone("broker-1", f"market write-off-obligation --creditor broker-1 {terms} 550000")
         await owed()
+
+
+def test_a_clearing_debt_names_its_market() -> None:
+    assert _source(b"XNET".ljust(16, b"\0") + b"netting cover".ljust(16, b"\0")) == "XNET"
+    assert _source(bytes(range(32))) == "00010203"

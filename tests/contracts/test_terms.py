@@ -75,6 +75,8 @@ def test_a_second_encoding_of_the_same_terms_is_refused() -> None:
         ("maturityDate", "01/02/2031", "maturityDate: 01/02/2031 may mean"),
         ("cycleOfInterestPayment", "P0M", "never comes to an end"),
         ("dayCountConvention", "ACT", "is none of"),
+        ("cyclePointOfInterestPayment", "B", "'B' is not supported, only E"),
+        ("penaltyType", "A", "'penaltyType' is unknown or not supported"),
         ("contractID", "two\nlines", "no text of one line"),
         ("contractID", "abc\u202ecba", "no text of one line"),
         ("notionalPrincipal", [1], "neither a text nor a number"),

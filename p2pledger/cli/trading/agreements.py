@@ -292,7 +292,7 @@ def _listed(lines: Sequence[ContractLine], names: Names) -> str:
         ("what", lambda line: CHOICES["contractType", Terms.decode(line.terms).contractType].english),
         ("between", lambda line: f"{who_text(names, line.by)} and {who_text(names, line.other)}"),
         ("pledged", pledged),
-        ("", lambda line: line.status),
+        ("status", lambda line: line.status),
         ("next", lambda line: line.next),
     )
 

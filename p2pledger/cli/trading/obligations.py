@@ -59,8 +59,15 @@ def obligations(
                 ("creditor", lambda line: who_text(names, line.creditor) + " (for a customer)" * line.is_for_customer),
                 (">amount", lambda line: f"{Decimal(line.amount):,f}"),
                 ("", lambda line: asset_text(line.asset)),
-                ("cause", lambda line: f"{line.cause.replace('_', ' ')} {line.reference.hex()[:8]}"),
+                ("cause", lambda line: f"{line.cause.replace('_', ' ')} {_source(line.reference)}"),
                 ("obligation", lambda line: line.obligation.hex()),
             )
         )
     say(f"{counted(len(lines), 'open obligation')} of {who} at height {answer.height}")
+
+
+def _source(reference: bytes) -> str:
+    """Name the object that a debt arose from: a market by its name, any other by the start of its identifier."""
+    if reference[16:].startswith(b"netting "):
+        return reference[:16].rstrip(b"\0").decode(errors="replace")
+    return reference.hex()[:8]

@@ -89,6 +89,8 @@ def expected(field: Field) -> str:
             return f"{2 * field.width} hexadecimal digits; drawn where none is given"
         case Reference() | Digest() | PublicKey() | Signature():
             return f"{2 * field.width} hexadecimal digits"
+        case Blob() if field.least == field.most:
+            return f"{2 * field.most} hexadecimal digits"
         case Blob():
             return f"{field.least} to {field.most:,} bytes in hexadecimal digits"
         case OperationCode():
