@@ -182,6 +182,25 @@ def test_a_trade_settles_without_one_node(p2pledger_cluster: Cluster) -> None:
 Tests that are async connect to `p2pledger_cluster.directory`. For another market, let the fixture `p2pledger_options`
 (scope `session`) return other arguments of `Cluster`.
 
+## Several operations in one transaction
+
+`all_of` and `draft_of` take pairs of an operation's name and its fields:
+
+<!-- runnable -->
+```python
+from p2pledger import sync
+
+with sync.Cluster(1, seed=7) as cluster:
+    ledger = cluster.ledger("broker-1")
+    payment = {"source": "broker-1", "asset": "CNY@ICBC", "amount": "12.50"}
+    ledger.all_of([("transfer", payment | {"target": name}) for name in ("broker-2", "broker-3")]).check()
+
+    account = ledger.names().accounts["broker-1"]
+    print(ledger.portal.call(ledger.inner.client.obligations, account).statement.lines)
+```
+
+A `sync` ledger has no `operation` and no `client`. The last line shows how it calls a method of the [client](#client).
+
 ## Low-level client
 
 The low-level client takes operations, keys and binary identifiers:

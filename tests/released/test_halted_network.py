@@ -1,0 +1,133 @@
+"""A network that a fault of rules version 4 has halted recovers as docs/operating/running-a-network.md describes.
+
+Four processes of the released program die at the reset date of a loan that names no rate. Today's program starts on
+their directories, executes that block, and activates the newest rules by vote.
+"""
+
+import json
+import subprocess
+import sys
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2pledger.cluster.local import Cluster
+from p2pledger.cluster.remote import Remote
+from p2pledger.cluster.rules import rules_standing
+from p2pledger.contracts.terms import Terms
+from p2pledger.load.chain import wait_agreement
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.errors import P2PLedgerError
+from tests.cli.commands import Command
+from tests.released.history import REPOSITORY, environment_of, program_of
+
+RELEASE = "e67925b"
+BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
+PATIENCE_S = 120.0
+
+MAKE_A_NETWORK = """
+import sys
+from p2pledger import sync
+from p2pledger.primitives.parameters import Parameters
+
+with sync.Cluster(4, seed=7, directory=sys.argv[1], parameters=Parameters(epoch_blocks=20), processes=False) as cluster:
+    fields = {"by": "broker-1", "other": "broker-2", "terms": sys.argv[2], "publishers": "CSDC", "greatest_age": 5}
+    cluster.ledger("broker-1").do("agree_contract", **fields).check()
+"""
+
+
+def loan_without_a_rate_name() -> Terms:
+    """1,000.00 are paid out in two days, and the rate floats from the fourth day on."""
+
+    def day(days: int) -> str:
+        return (today + timedelta(days=days)).isoformat()
+
+    today = datetime.now(UTC).date()
+    return Terms.read(
+        {
+            "contractType": "LAX",
+            "contractRole": "RPA",
+            "statusDate": day(0),
+            "currency": CASH,
+            "initialExchangeDate": day(2),
+            "maturityDate": day(400),
+            "notionalPrincipal": "1000",
+            "nominalInterestRate": "0.03",
+            "dayCountConvention": "A360",
+            "gracePeriod": "P5D",
+            "arrayCycleAnchorDateOfPrincipalRedemption": [day(200)],
+            "arrayNextPrincipalRedemptionPayment": ["500"],
+            "arrayIncreaseDecrease": ["DEC"],
+            "arrayCycleAnchorDateOfRateReset": [day(4)],
+            "arrayRate": ["0.01"],
+            "arrayFixedVariable": ["V"],
+        }
+    )
+
+
+async def wait_for_halt(cluster: Cluster) -> None:
+    """A released node notices that its clock has jumped only at its next message, so connect until none is left."""
+    with trio.fail_after(PATIENCE_S):
+        while running := [name for name in cluster.nodes if cluster.node(name).is_running]:
+            for name in running:
+                with trio.move_on_after(1), suppress(P2PLedgerError):
+                    async with cluster.connect(node=name):
+                        pass
+            await trio.sleep(0.2)
+
+
+@pytest.mark.slow
+async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rules(
+    p2pledger: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def install(program: Path) -> None:
+        for name, value in environment_of(program).items():
+            monkeypatch.setenv(name, value)  # the nodes inherit it
+
+    async def run(*words: object) -> str:
+        done = await trio.to_thread.run_sync(p2pledger, *words, "--directory", folder)
+        assert done.code == 0, done
+        return done.data
+
+    folder = tmp_path / "network"
+    install(await trio.to_thread.run_sync(program_of, RELEASE))
+    make = [sys.executable, "-c", MAKE_A_NETWORK, str(folder), loan_without_a_rate_name().encode().hex()]
+    await trio.run_process(make, stdin=subprocess.DEVNULL)
+
+    async with Cluster(directory=folder, ready_within_s=PATIENCE_S) as cluster:
+        cluster.advance(timedelta(days=5))
+        await wait_for_halt(cluster)
+        for name in cluster.nodes:
+            assert "AttributeError: 'NoneType' object has no attribute 'encode'" in cluster.log_path(name).read_text()
+
+        install(REPOSITORY)
+        async with trio.open_nursery() as nursery:  # A node is ready only once a quorum runs.
+            for name in cluster.nodes:
+                nursery.start_soon(cluster.restart, name)
+        ledger = await cluster.ledger("broker-1")
+        (await ledger.trade("broker-3", "broker-4", BOND, 5, price=f"500 {CASH}")).check()
+        assert (await ledger.holdings("broker-1"))[CASH] == 10_000_000 - 1_000
+        assert (await rules_standing(Remote(folder))).in_force == 4
+
+        (tmp_path / "rules.toml").write_text(
+            f'title = "New rules"\n[[change]]\ndo = "activate_rules"\nversion = {NEWEST_RULES}\n'
+        )
+        await run("proposal", "make", tmp_path / "rules.toml", "--by", "CCDC")
+        for member in cluster.nodes[:3]:
+            await run("proposal", "vote", 1, "yes", "--by", member)
+        await run("proposal", "show", 1, "--wait")
+        assert json.loads(await run("rules", "show", "--json"))["in_force"] == NEWEST_RULES
+
+        [task] = (await ledger.client.tasks(cluster.consortium.account("broker-1"))).statement.lines
+        assert task.what == "end_contract"
+        repayment = {"source": "broker-2", "target": "broker-1", "asset": CASH, "amount": 1_000}
+        (await ledger.all_of([("transfer", repayment), ("end_contract", {"contract": task.reference.hex()})])).check()
+        assert (await ledger.holdings("broker-1"))[CASH] == 10_000_000
+
+        last = (await ledger.trade("broker-3", "broker-4", BOND, 5, price=f"500 {CASH}")).check()
+        standings = await wait_agreement(cluster, PATIENCE_S, last.height)
+        assert standings.keys() == set(cluster.nodes)
+        assert len(set(standings.values())) == 1
