@@ -208,7 +208,7 @@ def _write_off(books: Books) -> list[Operation]:
 
 
 def _pay(books: Books) -> list[Operation]:
-    for identifier, row in _debts(books):
+    for identifier, row in sorted(_debts(books), key=lambda debt: debt[1].queue_key):  # Receipts pay the oldest first.
         amount = row.amount // 2 + 1
         return [Issue(row.asset, row.debtor, amount), PayObligation(row.debtor, identifier, row.asset, amount)]
     return []
