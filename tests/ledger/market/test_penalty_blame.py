@@ -23,6 +23,7 @@ from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close
 from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account, founded, with_money
 from tests.ledger.market.test_fails import ALICE, BOB, RULES, allow, charges, mandate, market, price, run, sold, tasks
+from tests.ledger.market.test_obligations import owed
 from tests.ledger.market.trading import TODAY, affirm, at, calendar, instruct, leg, state
 from tests.ledger.small_market import key
 
@@ -214,3 +215,26 @@ def test_unpaid_penalties_are_exposure_of_their_two_parties():
         return [(each.creditor, each.debtor, each.amount) for each in found if each.column == "overdue"]
 
     assert (overdue("bob"), overdue("carol")) == ([(BOB, ALICE, 30_00)], [])
+
+
+def indebted_middleman(debt):
+    """Bob owes shares, receives 700 at 14:00, and must deliver 700 right after."""
+    world = market()
+    owed(world, (BOB, account("dave"), debt), asset=SHARE)
+    return world, agreed(world, chain(CHAIN[:3], SHARE, 700), (0, 1))[1]
+
+
+def test_a_debtor_that_replaces_collected_units_before_the_cut_off_is_not_fined():
+    world, trade = indebted_middleman(300)
+    run(world, at(TODAY, 15))
+    world.do(Transfer(account("carol"), BOB, SHARE, 300), "carol")
+    run(world, at(TODAY, 17))
+    assert (state(world, trade).settlement, debtors(world)) == (Settlement.SETTLED, set())
+
+
+def test_a_debtor_delivers_the_part_that_its_debts_leave():
+    world, _ = indebted_middleman(300)
+    world.do([AllowPartial(BOB, True), AllowPartial(account("broker"), True)], "bob", "broker")
+    run(world, at(TODAY, 17))
+    assert (world.free("dave", SHARE), world.free("broker", SHARE)) == (300, 400)
+    assert [(row.debtor, row.quantity) for _, row in world.books.rows(Penalty)] == [(BOB, 300)]

@@ -97,6 +97,11 @@ def reserved_for_debts(books: Books, place: BlockContext, account: bytes, asset:
     return min(max(0, row.reserved - held), int.from_bytes(row.total, "big"))
 
 
+def unreserved(books: Books, place: BlockContext, account: bytes, asset: bytes) -> int:
+    """Return an account's free units, less those that its debts reserve."""
+    return books.holding(asset, account).free - reserved_for_debts(books, place, account, asset)
+
+
 def reserve(books: Books, account: bytes, asset: bytes, change: int | None = None, *, exempt: int = 0) -> None:
     """Change a debtor's reserved units, within its free ones less ``exempt``. No ``change`` reserves all."""
     key = Payable.key(account, asset)

@@ -16,6 +16,7 @@ from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.conditions.debts import unreserved
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to, pass_credit
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -27,7 +28,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
-from p2pledger.ledger.rule import Refused, require_asset
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -140,15 +141,15 @@ def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: byt
             books.put(PartialConsent, PartialConsent.key(heir, piece), said)
 
 
-def greatest_part(books: Books, identifier: bytes, row: InstructionRow, trade: Trade) -> int:
+def greatest_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, trade: Trade) -> int:
     """The most units, fewer than all, for which every giver has its exact share free or committed to the trade."""
     given: dict[tuple[bytes, bytes], int] = {}
     for leg in trade.legs:
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
     most, committed = trade.delivery.amount - 1, committed_to(books, identifier, row)
     for (giver, asset), needed in given.items():
-        free = books.holding(asset, giver).free - allocated(books, giver, asset) + committed.get((giver, asset), 0)
-        most = min(most, trade.delivery.amount * free // needed)
+        free = unreserved(books, place, giver, asset) - allocated(books, giver, asset)
+        most = min(most, trade.delivery.amount * (free + committed.get((giver, asset), 0)) // needed)
     return most
 
 

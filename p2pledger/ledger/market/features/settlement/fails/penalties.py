@@ -21,6 +21,7 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.conditions.debts import unreserved
 from p2pledger.ledger.market.conditions.orders import EVERYTHING, OrderRow, rows_over
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.published import Published
@@ -164,7 +165,7 @@ def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int
             schedule(books, calendar.cut_off_ms(penalty.day) + 1, DueKind.ASSESS_PENALTIES, reference)
         elif penalty.status is PenaltyStatus.PENDING and (is_blocked or not _was_late(calendar, row, penalty.day)):
             books.put(Penalty, key, None)
-        elif penalty.status is PenaltyStatus.PENDING and _is_held_up(books, calendar, reference, row, penalty):
+        elif penalty.status is PenaltyStatus.PENDING and _is_held_up(books, place, calendar, reference, row, penalty):
             books.put(Penalty, key, None)
             if row.is_open and row.expires_ms < place.time_ms:
                 put_instruction(books, reference, with_another_day(calendar, place, row))
@@ -175,7 +176,9 @@ def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int
     return len(penalties)
 
 
-def _is_held_up(books: Books, calendar: CalendarRow, identifier: bytes, row: InstructionRow, penalty: Penalty) -> bool:
+def _is_held_up(
+    books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, row: InstructionRow, penalty: Penalty
+) -> bool:
     """Return whether a backlog has lasted since the cut-off, and the debtor has delivered or is ready to."""
     backlog = backlog_of(books)
     if backlog is None or backlog.first_ms > calendar.cut_off_ms(penalty.day):
@@ -190,7 +193,8 @@ def _is_held_up(books: Books, calendar: CalendarRow, identifier: bytes, row: Ins
             needed[leg.giver, leg.asset] += leg.amount
     committed = committed_to(books, identifier, row)
     return all(
-        books.holding(asset, giver).free + committed.get((giver, asset), 0) >= amount + allocated(books, giver, asset)
+        unreserved(books, place, giver, asset) + committed.get((giver, asset), 0)
+        >= amount + allocated(books, giver, asset)
         for (giver, asset), amount in needed.items()
     )
 

@@ -26,7 +26,7 @@ def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
     for cost, (key, waiting) in enumerate(heads, 1):
         at = _as_of(books, place, reference, waiting.until_ms)
         is_outdated = at.as_of_ms > waiting.until_ms
-        if is_outdated or waiting.is_funded(books):
+        if is_outdated or waiting.is_funded(books, place):
             books.put(Waiting, key, None)
             schedule(books, at.as_of_ms, DueKind.RETRY_FUNDED, reference)
             return cost if is_outdated else cost + _retry(books, at, waiting.instruction)

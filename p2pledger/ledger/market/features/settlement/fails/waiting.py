@@ -21,6 +21,7 @@ from typing import ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.conditions.debts import unreserved
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces, require_consent, trade_of
 from p2pledger.ledger.market.features.settlement.fails.settings import fail_rules_of, open_day
@@ -54,8 +55,8 @@ class Waiting(PartRow):
     needed: int
     until_ms: int
 
-    def is_funded(self, books: Books) -> bool:
-        return books.holding(self.asset, self.account).free >= self.needed
+    def is_funded(self, books: Books, place: BlockContext) -> bool:
+        return unreserved(books, place, self.account, self.asset) >= self.needed
 
 
 def holding_id(asset: bytes, account: bytes) -> bytes:
@@ -77,7 +78,7 @@ def wait_for_units(books: Books, place: BlockContext, identifier: bytes, row: In
     giver, asset = legs[short_leg].giver, legs[short_leg].asset
     needed = sum(leg.amount for leg in legs if (leg.giver, leg.asset) == (giver, asset))
     needed += allocated(books, giver, asset) - committed_to(books, identifier, row).get((giver, asset), 0)
-    free = books.holding(asset, giver).free
+    free = unreserved(books, place, giver, asset)
     if _allows_parts(books, identifier, row):
         needed = min(needed, 2 * free + 1)  # Doubling bounds the retries that end below a minimum quantity.
     # A retry needs new units, so retries cannot loop.
@@ -125,5 +126,5 @@ def schedule_funded(books: Books, place: BlockContext) -> None:
     start = Waiting.key(object_id(Settle.code, bytes(32), place.height.to_bytes(16, "big")))
     wrapped = takewhile(lambda head: head[0] <= start, queue_heads(books))
     for key, waiting in islice(chain(queue_heads(books, after=start), wrapped), MAX_SAMPLED):
-        if place.time_ms <= waiting.until_ms and waiting.is_funded(books):
+        if place.time_ms <= waiting.until_ms and waiting.is_funded(books, place):
             schedule(books, place.time_ms, DueKind.RETRY_FUNDED, key[1:33])
