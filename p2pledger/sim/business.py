@@ -196,11 +196,12 @@ def _debts(books: Books) -> list[tuple[bytes, Obligation]]:
 
 
 def _set_off(books: Books) -> list[Operation]:
-    return [
+    possible: list[Operation] = [
         SetOffObligations(one.debtor, identifier, against)
         for (identifier, one), (against, other) in permutations(_debts(books), 2)
         if (one.debtor, one.creditor, one.asset) == (other.creditor, other.debtor, other.asset)
-    ][:1]
+    ]
+    return possible[:1]
 
 
 def _write_off(books: Books) -> list[Operation]:

@@ -115,7 +115,7 @@ class MarketBooks:
             for (asset, holder), units in list(self._expected.items()):
                 if asset == action[4]:
                     self._owe(_INCOME, action[1], holder, action[6], units * action[7] // action[5])
-        changed = []
+        changed: list[tuple[int, bytes, Any, Any]] = []
         for table, key, value in block.rows:
             old = self._rows[table].pop(key, None)
             if value is not None:
