@@ -13,7 +13,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.markets import MarketRow
 from p2pledger.ledger.market.features.netting.cycles import CycleRow, Entry, Net, Phase
 from p2pledger.ledger.tables import AccountFlag, AssetFlag
-from tests.ledger.market.walk.books.records import Task, name
+from tests.ledger.market.walk.books.records import Task, debts_of, name
 
 Position = tuple[bytes, bytes]
 """Asset, account."""
@@ -35,7 +35,8 @@ class Cycles:
             funds = self.funds.setdefault(cycle, {})
             for position, net in nets.items():
                 has = 0 if _is_restricted(books, position) else books.holding(*position).free
-                funds[position] = min(has + net.paid_in, funds.get(position, has + net.paid_in))
+                usable = max(0, has - debts_of(books, position[1], position[0])) + net.paid_in
+                funds[position] = min(usable, funds.get(position, usable))
                 later = task.after.row(Net, Net.key(cycle, *position))
                 if was.phase is Phase.COVERING and net.net < 0 and later.covered > net.covered:
                     self.counts["shortfalls in cash cycles"] += 1

@@ -94,8 +94,12 @@ def is_quarantined(books: Books, asset: bytes) -> bool:
 def may_lack(books: Books, who: bytes, asset: bytes, amount: int) -> bool:
     """Return whether an account lacks free units, or they may not be its own to spend."""
     is_restricted = books.account(who).flags & (AccountFlag.ORDERED | AccountFlag.OMNIBUS)
-    debts = sum(row.amount for _, row in books.rows(Obligation) if (row.debtor, row.asset) == (who, asset))
-    return bool(is_restricted) or books.holding(asset, who).free < amount + debts
+    return bool(is_restricted) or books.holding(asset, who).free < amount + debts_of(books, who, asset)
+
+
+def debts_of(books: Books, who: bytes, asset: bytes) -> int:
+    """Return the sum of an account's obligations in an asset. So many of its free units may be reserved."""
+    return sum(row.amount for _, row in books.rows(Obligation) if (row.debtor, row.asset) == (who, asset))
 
 
 def published(books: Books, trust: Any, code: str, day: int) -> Fraction | None:

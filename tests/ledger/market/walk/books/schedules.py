@@ -64,6 +64,8 @@ def schedule_of(books: Books, terms: Terms, cuts: Mapping[int, Fraction] | None 
         return None
     if terms.nominalInterestRate and terms.businessDayConvention.startswith("SC"):
         return None
+    if terms.cycleOfPrincipalRedemption and terms.nextPrincipalRedemptionPayment is None:  # The engine derives it.
+        return None
     first, principal, accrued = terms.initialExchangeDate // DAY, units(terms.notionalPrincipal), Fraction(0)
 
     def days_of(cycle: Cycle | None) -> range:
