@@ -13,9 +13,9 @@ from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket, LeaveMarket, PostCover, WithdrawCover
 from p2pledger.primitives.responses.netting import NettingMarket
 from tests.ledger.market.market_world import BOND, CASH, World, account
-from tests.ledger.market.netting.house import NET, house, is_settled, join, publish, read, run, trade
+from tests.ledger.market.netting.house import NET, house, is_settled, join, publish, read, run, trade, traded
 from tests.ledger.market.netting.test_members import losses
-from tests.ledger.market.trading import TODAY, at, dvp, matched, state
+from tests.ledger.market.trading import TODAY, at, dvp, leg, matched, state
 
 ALICE, BOB, DEALER = map(account, ("alice", "bob", "dealer"))
 
@@ -50,6 +50,16 @@ def test_a_trade_is_novated_only_within_the_caps_of_both_sides(path: str, price:
         world.do(DeclareDefault(BOB, NET), "dealer")
     run(world)
     assert (is_novated(world, bought), world.free("dealer", BOND)) == (fits, 10 * fits)
+
+
+@pytest.mark.parametrize("receiver", ["bob", "carol"])
+def test_novation_makes_no_counterparty_of_a_receiver_that_agreed_to_nothing(receiver: str) -> None:
+    """As a counterparty, it would owe the market claims of the trade."""
+    world = cleared()
+    entered = traded([leg("alice", receiver, BOND, 2), leg("bob", "alice", CASH, 250)])
+    world.do(entered, "sse")
+    run(world)
+    assert is_novated(world, entered.id) is (receiver == "bob")
 
 
 def test_exposure_adds_up_over_cycles_at_the_newest_price_and_falls_with_each_part() -> None:

@@ -23,10 +23,12 @@ from typing import ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.markets import MarketRow, has_defaulted, market_of, member_of, next_cycle_ms
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.ledger.market.features.netting.debts import carry, open_claim
 from p2pledger.ledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, is_guaranteed, novate
 from p2pledger.ledger.market.features.settlement.agreement import close
+from p2pledger.ledger.market.features.settlement.market_claims import agreed_parties
 from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -123,6 +125,9 @@ def novate_within_caps(
         return {}
     if not place.has(Gate.GUARANTEE_WITHIN_CAP):
         return novate(books, market, trade)
+    agreed = agreed_parties(books, trade.row, trade.legs)
+    if any(leg.asset != market.money and holder_of(books, leg.taker) not in agreed for leg in trade.legs):
+        return {}  # As a counterparty, the receiver would owe market claims on a trade that it never agreed to.
     costs: dict[bytes, int] = {}
     for account in dict.fromkeys(leg.giver for leg in trade.legs):
         cost, member = replacement_cost(prices, trade.legs, account), member_of(books, market, account)

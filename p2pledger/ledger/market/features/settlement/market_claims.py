@@ -83,7 +83,7 @@ def note_claims(
     books: Books, place: BlockContext, instruction: bytes, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
     """Writes down what a trade that settles now makes its sides owe each other."""
-    agreed = cache(partial(_agreed_parties, books, row, legs))
+    agreed = cache(partial(agreed_parties, books, row, legs))
     for index, leg in enumerate(legs):
         if not require_asset(books, leg.asset).flags & AssetFlag.CLAIMS:
             continue
@@ -107,8 +107,8 @@ def note_claims(
             schedule(books, max(action.pay_ms, place.time_ms), DueKind.PAY_CLAIMS, instruction)
 
 
-def _agreed_parties(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
-    """Return the parties of the accounts that have agreed to a settled instruction."""
+def agreed_parties(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
+    """Return the parties of the accounts that have agreed to a fully affirmed instruction."""
     return {holder_of(books, each) for each in (row.by, row.counterparty, *(leg.giver for leg in legs)) if each}
 
 
