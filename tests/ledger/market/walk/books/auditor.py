@@ -57,7 +57,7 @@ class Auditor:
     def watching(self, version: core.Version, time_ms: int, spots: Mapping[Spot, int]) -> Iterator[None]:
         """Follow the tasks and close-outs of one execution of a block. ``spots`` are the holdings in ``version``."""
         self.ran.clear()
-        self._income.take_registers(time_ms, spots, self._debts.open.values())
+        self._income.take_registers(time_ms, Books(version), spots, self._debts.open.values())
         self._customers.take_registers(time_ms, Books(version))
         saved = agenda.HANDLERS, transition.RULES
         agenda.HANDLERS, transition.RULES = self._handlers, self._rules

@@ -16,6 +16,7 @@ from math import floor
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim, OpenAction
 from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.features.netting.cycles import CycleRow, Net, Phase
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.ledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
@@ -70,7 +71,9 @@ class Income:
     counts: Counter[str]
     actions: dict[bytes, Distribution] = field(default_factory=dict)
 
-    def take_registers(self, time_ms: int, spots: Mapping[Spot, int], debts: Iterable[Obligation]) -> None:
+    def take_registers(
+        self, time_ms: int, books: Books, spots: Mapping[Spot, int], debts: Iterable[Obligation]
+    ) -> None:
         """Before a block: note the holders for each record date that has ended."""
         for action in self.actions.values():
             row = action.row
@@ -82,6 +85,10 @@ class Income:
             for (asset, who, _, _), units in spots.items():
                 if asset == row.terms.asset:
                     action.holders[who] += units
+            for key, cycle in books.rows(CycleRow):  # An irrevocable cycle counts as paid out.
+                if cycle.phase is Phase.PAYING_OUT:
+                    for at, net in books.rows(Net, Net.prefix(key[1:21], row.terms.asset)):
+                        action.holders[at[37:69]] += net.outstanding if net.net > 0 else -net.outstanding
             owed = [each for each in debts if each.asset == row.terms.asset and each.since_ms < row.record_ms]
             action.claims += [(each.debtor, each.creditor, each.amount) for each in owed]
 
@@ -152,7 +159,9 @@ class Income:
 
     def _trade(self, trade: InstructionRow, leg: LegRow, time_ms: int, is_receiver_bound: bool) -> None:
         for action in self.actions.values():
-            terms, is_recorded = action.row.terms, action.holders is not None
+            # A cycle may confirm its trades after a record date, as of the time when it became irrevocable.
+            is_recorded = action.holders is not None and trade.final.time_ms >= action.row.record_ms
+            terms = action.row.terms
             if terms.asset != leg.asset or terms.kind is ActionKind.REDEMPTION:
                 continue
             if terms.kind is ActionKind.DIVIDEND:
@@ -162,7 +171,7 @@ class Income:
             if is_recorded and is_buyers:
                 action.claims.append((leg.giver, leg.taker, leg.amount))
                 action.unsettled_ms = action.unsettled_ms or time_ms
-            elif not is_recorded and not is_buyers and time_ms >= action.row.ex_ms and is_receiver_bound:
+            elif not is_recorded and not is_buyers and trade.final.time_ms >= action.row.ex_ms and is_receiver_bound:
                 action.claims.append((leg.taker, leg.giver, leg.amount))
 
 
