@@ -68,6 +68,7 @@ from p2pledger.primitives.market import actions, contracts, escrow, instructions
 from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, ReserveUnits
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.names import asset_text
 from tests.ledger.market.walk import fails, netting, obligations, repos
 
@@ -179,6 +180,8 @@ class _Walked:
     after: Books
     acts: Sequence[Act]
     found: Ways = field(default_factory=Ways)
+    allocations: Counter[tuple[bytes, bytes, bytes]] = field(default_factory=Counter)
+    """Units allocated earlier in this block, by omnibus account, asset and customer."""
 
     def row(self, kind: Any, row_key: bytes) -> Any:
         """As it was before the block, or, if it came in it, as it is now."""
@@ -229,8 +232,11 @@ class _Walked:
             case Transfer():
                 ways.leave(act.asset, act.source, FREE, act.amount)
                 ways.gains.add((act.asset, act.target))
+            case Allocate():
+                self.allocations[act.account, act.asset, act.target] += act.amount
             case PortHolding():
-                ways.leave(act.asset, act.account, FREE, allocated(self.before, act.account, act.asset, act.customer))
+                place = act.account, act.asset, act.customer
+                ways.leave(act.asset, act.account, FREE, allocated(self.before, *place) + self.allocations[place])
                 ways.gains.add((act.asset, act.target))
             case LockUnits():
                 ways.set_aside(act.asset, act.account, LOCKED, act.amount, act.controller)
