@@ -8,12 +8,10 @@ from fractions import Fraction
 from functools import partial
 from typing import TYPE_CHECKING
 
-from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.ledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow, Owed
 from p2pledger.ledger.market.features.obligations.rows import DebtCause
 from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.names import asset_id, asset_text
-from tests.ledger.market.market_world import DAY_MS
 from tests.ledger.market.walk.books.records import Task, price_of, published
 from tests.ledger.market.walk.books.schedules import MAX_SHIFT_DAYS
 
@@ -28,9 +26,7 @@ def check_close_out(
     task: Task, deal: Deal, paid: Mapping[bytes, int], short: set[bytes], counts: Counter[str]
 ) -> Iterator[str]:
     """``paid`` went to the side ``by``; ``short`` are the sides that could not pay."""
-    books, agreed = task.before, deal.agreed
-    calendar = books.row(CalendarRow, calendar_key(deal.terms.calendar))
-    today = calendar.day_of(task.time_ms) if calendar else task.time_ms // DAY_MS
+    books, agreed, today = task.before, deal.agreed, task.local_day(deal.terms.calendar)
     margin, is_forward = books.row(MarginRow, MarginRow.key(task.reference)), deal.terms.contractType == "FXOUT"
     money = margin.terms.money if margin else asset_id(deal.terms.currency2 if is_forward else deal.terms.currency)
     price, owed = partial(price_of, books, agreed, money, today), Counter()

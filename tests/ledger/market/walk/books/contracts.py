@@ -22,7 +22,6 @@ from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import AssetKind, asset_id
-from tests.ledger.market.market_world import DAY_MS
 from tests.ledger.market.walk.books.close_outs import check_close_out
 from tests.ledger.market.walk.books.records import Block, Task, is_quarantined, may_lack, name, redemption
 from tests.ledger.market.walk.books.schedules import MAX_SHIFT_DAYS, Payment, daily_rate, schedule_of
@@ -41,6 +40,8 @@ class Deal:
     """Claims on the issuer of a redeemed bond that passed to the other side, as part of the open payment."""
     cuts: dict[int, Fraction] = field(default_factory=dict)
     """Set-offs against the principal, by the number of payments before each."""
+    today: int = 0
+    """The latest local day of any task. An event that fell due stays due if the calendar's clock is set back."""
 
     @property
     def may_precede(self) -> bool:
@@ -74,6 +75,7 @@ class Contracts:
         if deal is None:
             return
         row = task.after.row(ContractRow, ContractRow.key(task.reference))
+        deal.today = max(deal.today, task.local_day(deal.terms.calendar))
         paid = task.paid(row.terms.other, row.terms.by)
         for debt, change in task.debts:
             if debt.cause is DebtCause.INCOME and debt.creditor == row.terms.by:
@@ -116,7 +118,7 @@ def _set_off(task: Task, row: ContractRow) -> Fraction:
 
 def _missed_tranche(task: Task, deal: Deal, row: ContractRow) -> Iterator[str]:
     """The set-off is the lender's unpaid events with their penalty. The later payments follow the smaller principal."""
-    money, schedule, today = asset_id(deal.terms.currency), deal.schedule, task.time_ms // DAY_MS
+    money, schedule, today = asset_id(deal.terms.currency), deal.schedule, deal.today
     cut = _set_off(task, row) * 10 ** task.before.asset(money).decimals * (1 if schedule[0].principal > 0 else -1)
     lender, last_day, ends = deal.payer_of(-cut), State.decode(row.state).tick, set()
     if not may_lack(task.before, lender, money, abs(cut)) or is_quarantined(task.before, money):
@@ -160,13 +162,13 @@ def _repayment(task: Task, deal: Deal, paid: Mapping[bytes, int]) -> Iterator[st
     lent = min((deal.schedule[at - 1].principal if at else 0 for at in deal.positions), key=abs)
     turnover = sum(abs(each.amounts.get(money, 0)) for each in deal.schedule)
     # A lender's fine for a late tranche is netted with the principal.
-    fine = deal.max_fine(turnover, deal.schedule[0].day, task.time_ms // DAY_MS) * (deal.payer_of(-lent) in deal.late)
+    fine = deal.max_fine(turnover, deal.schedule[0].day, deal.today) * (deal.payer_of(-lent) in deal.late)
     if lent and got * (1 if lent > 0 else -1) < abs(lent) - fine - 2:
         yield f"a loan vanished: {abs(lent)} was lent, and {abs(got)} is paid or owed"
 
 
 def _payment(task: Task, deal: Deal, paid: Mapping[bytes, int], *, is_last: bool) -> Iterator[str]:
-    today, schedule = task.time_ms // DAY_MS, deal.schedule
+    today, schedule = deal.today, deal.schedule
     reached, fined = set(), set()
     for start in deal.positions:
         for end in [len(schedule)] if is_last else range(start + 1, len(schedule) + 1):

@@ -9,6 +9,7 @@ from fractions import Fraction
 from typing import Any
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.ledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus
 from p2pledger.ledger.market.conditions.published import PublishedValue
 from p2pledger.ledger.market.features.obligations.rows import Obligation
@@ -19,7 +20,7 @@ from p2pledger.ledger.tables import AccountFlag, AssetFlag, PartRow, Table
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import Operation
-from tests.ledger.market.market_world import ROLES, account
+from tests.ledger.market.market_world import DAY_MS, ROLES, account
 
 _NAMES = {account(name): name for name in ROLES}
 
@@ -45,6 +46,11 @@ class Task:
         for key in self.written.get(kind.table, ()):
             if not issubclass(kind, PartRow) or key[0] == kind.kind:
                 yield key, self.before.row(kind, key), self.after.row(kind, key)
+
+    def local_day(self, calendar: str) -> int:
+        """Return the day of the task in a calendar's time zone; in UTC for a calendar that is not on the ledger."""
+        row = self.before.row(CalendarRow, calendar_key(calendar))
+        return row.day_of(self.time_ms) if row else self.time_ms // DAY_MS
 
     def paid(self, payer: bytes, payee: bytes) -> Counter[bytes]:
         """Return the net amounts that went from one account to another, by asset. Seizures do not count."""
