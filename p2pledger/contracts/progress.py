@@ -51,11 +51,15 @@ def resume(build: Callable[[Select | None], Contract], state: State, progress: b
         listed = set(exceptions if isinstance(exceptions, tuple) else ())
     else:
         listed = {key for due in build(None).agenda if not _is_past(due, state) for key in _keys(due)}
+    # Version 4 drops an event that a holiday moves to the status date, even if the loan or exercise is still to come.
+    is_untouched = not progress and state.rank == -1
+    starts = {leg: agreed for agreed, type_, leg in sorted(listed) if type_ in ("IED", "XD")} if is_untouched else {}
 
     def select(agenda: list[Due]) -> list[Due]:
         done, pending, last = [], [], (state.time, state.rank)
         for due in agenda:
-            is_listed = next(_keys(due)) in listed
+            agreed, _, leg = key = next(_keys(due))
+            is_listed = key in listed or (leg in starts and agreed >= starts[leg])
             if (due.agreed > state.time) != is_listed if progress else is_listed:
                 last = max((due.time, due.rank), (last[0], last[1] + 1))
                 pending.append(due if due[:2] == last else due._replace(time=last[0], rank=last[1]))

@@ -333,7 +333,7 @@ class Contract:
                     if is_bounded and first < each < (terms.maturityDate or each + 1):
                         moved = max(first, min(moved, terms.maturityDate or moved))
                     time, reckoned = each if each in named else moved, moved if convention[0] == "S" else each
-                if time > status:
+                if time > status or (each > status and self.keeps_order):
                     agenda.append(new(Due, (time, rank, type_, do, tick(reckoned), each, value, currency)))
         if len(agenda) > _MOST_EVENTS:
             what = f"{len(agenda):,} events are more than {_MOST_EVENTS:,}"
@@ -343,6 +343,7 @@ class Contract:
             # A holiday cannot move a payment before the exercise that fixes its amount.
             fixed = {due.agreed for due in agenda if due.type == "XD"}
             agenda = [due._replace(time=due.agreed) if due.time < due.agreed in fixed else due for due in agenda]
+            agenda = [due for due in agenda if due.time > status]
         agenda.sort(key=_PLACE)
         last = (0, 0)
         for place, found in enumerate(map(_PLACE, agenda)):

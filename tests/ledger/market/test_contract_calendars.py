@@ -106,6 +106,43 @@ def test_a_coupon_is_announced_once_when_its_day_becomes_a_holiday() -> None:
     assert paid(world) == [12, 10], "eight days, then seven, rounded down for each of two holders"
 
 
+@pytest.mark.parametrize("signed_under", [4, 5])
+def test_holidays_drop_no_tranche_of_a_loan_that_has_not_begun(signed_under: int) -> None:
+    """The last business day before the tranche is the status date."""
+    world = founded(rules_version=signed_under)
+    world.do(calendar(), "operator")
+    terms = loan(
+        contractType="LAX", calendar="TARGET", businessDayConvention="CSP", maturityDate=day_text(TODAY + 3),
+        nominalInterestRate="0.365", dayCountConvention="A365", cycleAnchorDateOfInterestPayment=None,
+        cycleOfInterestPayment="P1D", arrayCycleAnchorDateOfPrincipalRedemption=[day_text(TODAY + 2)],
+        arrayNextPrincipalRedemptionPayment=["50"], arrayIncreaseDecrease=["INC"],
+    )  # fmt: skip
+    begun(world, agreed(**terms))
+    world.do(replace(calendar(), holidays=(TODAY + 1, TODAY + 2)), "operator")
+    world.rules_version, before = 5, everything(world)
+    live(world)
+    assert changes(world, before) == {("alice", "cash"): 10 + 15, ("bob", "cash"): -10 - 15}
+
+
+@pytest.mark.parametrize("signed_under", [4, 5])
+def test_holidays_drop_no_payment_of_an_option_that_is_still_to_be_exercised(signed_under: int) -> None:
+    """The last business day before the exercise is the status date."""
+    world = founded(rules_version=signed_under)
+    world.do(replace(calendar(), holidays=(TODAY + 1,)), "operator")
+    terms = option(maturityDate=day_text(TODAY + 1), calendar="TARGET", businessDayConvention="CSP")
+    begun(world, agreed(publishers=("auditor",), **terms | {"purchaseDate": None, "priceAtPurchaseDate": None}))
+    world.rules_version, before = 5, everything(world)
+    publish(world, TODAY + 1, "54")
+    live(world)
+    assert changes(world, before) == {("alice", "cash"): 400, ("bob", "cash"): -400}
+
+
+def test_a_payment_that_a_weekend_would_move_to_the_status_date_follows_its_exercise() -> None:
+    terms = option(statusDate="2026-04-17", maturityDate="2026-04-18", calendar="MF", businessDayConvention="CSP")
+    terms = {name: value for name, value in terms.items() if "urchase" not in name}
+    assert [due.type for due in contract_of(Terms.read(terms)).agenda][-2:] == ["XD", "STD"]
+
+
 def test_a_holiday_moves_no_payment_before_its_fixing() -> None:
     world = founded(rules_version=4)
     world.do(calendar(), "operator")
