@@ -256,6 +256,26 @@ def test_a_late_buyer_alone_pays_the_penalty(first: int, then: int, delivered: i
     assert (world.free("bob", BOND), world.free("bob", CASH)) == (1_000 + delivered, 20_000 - 10_200)
 
 
+@pytest.mark.parametrize(("obstacle", "repaid"), [("quarantine", 10_000), ("shortage", 10_200)])
+def test_a_payment_that_is_late_at_the_upgrade_bears_a_penalty_only_for_a_shortage(obstacle: str, repaid: int) -> None:
+    """The quarantine ends between the last attempt under version 4 and the first under version 5."""
+    world = with_money(founded(rules_version=4))
+    identifier = short_loan(world, **COSTLY)
+    funding = Transfer(account("dave"), account("bob"), CASH, 15_000)
+    if obstacle == "quarantine":
+        world.do(funding, "dave")
+        quarantine(world, True)
+    live(world, TODAY + 4)
+    world.rules_version = 5
+    if obstacle == "quarantine":
+        quarantine(world, False)
+    else:
+        world.wait_until(row_of(world, identifier).next_ms)
+        world.do(funding, "dave")
+    live(world)
+    assert (row_of(world, identifier).status, world.free("bob", CASH)) == (ContractStatus.ENDED, 15_000 - repaid)
+
+
 @pytest.mark.parametrize(("rules_version", "delivered", "paid"), [(5, 500, 9_800), (4, 510, 10_200)])
 @pytest.mark.parametrize("is_price_first", [False, True])
 def test_a_late_seller_pays_its_penalty_in_money(

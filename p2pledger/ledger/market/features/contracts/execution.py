@@ -177,11 +177,11 @@ def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: 
     if not row.owed:
         return start_clocks(books, place, _stepped(books, place, row, contract, asked_ms), asked_ms)
     if not row.clocks:
-        # Version 4 did not record who was at fault. A sole payer was; of two, the one that is short now.
-        mark, payers = books.mark(), {each.payer for each in row.owed}
+        # Version 4 did not record who was at fault. A side that can pay now may have waited for a quarantine to end.
+        mark = books.mark()
         short, is_forbidden = _pay(books, place, row, ())
         books.back_to(mark)
-        late = set() if is_forbidden else short if len(payers) > 1 else payers
+        late = set() if is_forbidden else short
         due_ms = calendar_of(books, contract.terms).settlement_ms(row.owed_at // DAY)
         sides = (row.terms.by, row.terms.other)
         clocks = [Clock(side, row.next_ms) if side in late else Clock(side, due_ms, True) for side in sides]
