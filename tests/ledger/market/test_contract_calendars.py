@@ -95,6 +95,21 @@ def test_a_reopened_day_debits_its_instalment_once(signed_under: int, executed_u
     assert changes(world, before) == {("alice", "cash"): repaid, ("bob", "cash"): -repaid}
 
 
+@pytest.mark.parametrize("convention", ["CSP", "SCP"])
+@pytest.mark.parametrize("holidays", [(TODAY + 3,), (TODAY + 3, TODAY + 4)], ids=["one day", "two days"])
+def test_an_instalment_brought_forward_under_version_4_is_not_repeated(convention: str, holidays: tuple) -> None:
+    """The holidays are withdrawn after the upgrade, before the contract's next task."""
+    world = founded(rules_version=4)
+    world.do(replace(calendar(), holidays=holidays), "operator")
+    terms = {"nominalInterestRate": "0", "cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None}
+    begun(world, agreed(**instalments(convention, holidays[-1], "P1W") | terms))
+    live(world, TODAY + 3)
+    world.rules_version, before = 5, everything(world)
+    world.do(calendar(), "operator")
+    live(world, TODAY + 12)
+    assert changes(world, before) == {("alice", "cash"): 200, ("bob", "cash"): -200}
+
+
 def test_a_coupon_is_announced_once_when_its_day_becomes_a_holiday() -> None:
     world = market()
     terms = {"cycleAnchorDateOfInterestPayment": day_text(TODAY + 9), "maturityDate": day_text(TODAY + 16)}

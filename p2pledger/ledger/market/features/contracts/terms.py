@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from p2pledger.contracts.applicability import idle_terms
@@ -55,6 +56,8 @@ _COST: Final = 8
 _EVENTS_OF_COST: Final = 16
 """So many things on its agenda cost as much as another leg."""
 _MOST_EVENTS: Final = 1_000
+_MAX_REOPENED_DAYS: Final = 10
+"""The longest run of former holidays that ``_as_executed`` looks for."""
 
 
 def calendar_of(books: Books, terms: Terms) -> CalendarRow:
@@ -74,10 +77,12 @@ def running(
     last: int = 0,
     rules_version: int = 0,
     select: Select | None = None,
+    closed_days: int = 0,
 ) -> Contract:
     """The contract as the ledger reckons it. InvalidInput where it cannot; ``unknown_calendar``.
 
-    ``last`` is the moment up to which it has come. That day was a business day, whatever the calendar says since.
+    ``last`` is the moment up to which it has come. That day was a business day, whatever the calendar says since,
+    and the next ``closed_days`` days were not.
     ``rules_version`` is the one in its row. A contract keeps it for life: its stored state is a place in that version's
     schedule, and both sides signed for those payments. 0 means the version that introduced contracts.
     """
@@ -88,9 +93,12 @@ def running(
     told = Published(events=events, books=books, publishers=agreed.publishers, greatest_age=agreed.greatest_age)
     if calendar is NO_CALENDAR:
         return contract_of(terms, told, rules_version=rules_version, select=select)
-    return contract_of(
-        terms, told, 0, lambda day: day == last // DAY or calendar.is_business_day(day), rules_version, select
-    )
+    last_day = last // DAY
+
+    def is_open(day: int) -> bool:
+        return day == last_day or (not last_day < day <= last_day + closed_days and calendar.is_business_day(day))
+
+    return contract_of(terms, told, 0, is_open, rules_version, select)
 
 
 def resumed(
@@ -107,10 +115,29 @@ def resumed(
         return running(books, agreed, exercised, state.time, rules_version)
 
     def build(select: Select | None) -> Contract:
-        is_as_signed = select is None and state.rank == -1
-        return running(books, agreed, exercised, 0 if is_as_signed else state.time, rules_version, select)
+        if select is not None:
+            return running(books, agreed, exercised, state.time, rules_version, select)
+        if state.rank == -1:  # As it was signed.
+            return running(books, agreed, exercised, 0, rules_version)
+        return _as_executed(partial(running, books, agreed, exercised, state.time, rules_version, None), state)
 
     return resume(build, state, progress)
+
+
+def _as_executed(build: Callable[[int], Contract], state: State) -> Contract:
+    """Return the schedule that led to a state of version 4. ``build`` takes the ``closed_days`` of ``running``.
+
+    If the state's last event is not at its place today, a holiday that had brought it forward may have been withdrawn.
+    Under SCMF and SCMP the state does not show from which side an event came.
+    """
+
+    def explains(contract: Contract) -> bool:
+        return any((due.time, due.rank, due.tick) == (state.time, state.rank, state.tick) for due in contract.agenda)
+
+    today = build(0)
+    if today.terms.businessDayConvention not in ("CSP", "CSMP", "CSMF", "SCP") or explains(today):
+        return today
+    return next(filter(explains, map(build, range(1, _MAX_REOPENED_DAYS + 1))), today)
 
 
 def recorded_progress(contract: Contract, state: State) -> bytes:
