@@ -13,6 +13,7 @@ from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.contracts import Eligible, ReleaseCollateral
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
@@ -274,6 +275,23 @@ def test_a_payment_that_is_late_at_the_upgrade_bears_a_penalty_only_for_a_shorta
         world.do(funding, "dave")
     live(world)
     assert (row_of(world, identifier).status, world.free("bob", CASH)) == (ContractStatus.ENDED, 15_000 - repaid)
+
+
+@pytest.mark.parametrize("obstacle", ["closed day", "missing rate"])
+def test_a_payment_that_waits_for_the_previous_one_is_not_late(obstacle: str) -> None:
+    """Friday's events are held up until Monday, and the loan matures on Saturday."""
+    world, friday = founded(), TODAY + 4
+    world.do(calendar(), "operator")
+    terms = loan(maturityDate=day_text(friday + 1), nominalInterestRate="0", calendar="TARGET", **NO_COUPON | COSTLY)
+    terms |= {"cycleAnchorDateOfRateReset": day_text(friday), "marketObjectCodeOfRateReset": "ACME"}
+    before, identifier = everything(world), begun(world, agreed(publishers=("auditor",), **terms))
+    live(world, friday)
+    if obstacle == "closed day":
+        world.do(CloseDay(account("operator"), "TARGET", friday, "storm"), "operator")
+    live(world, friday + 3 if obstacle == "missing rate" else friday)
+    publish(world, friday, "0")
+    live(world)
+    assert (row_of(world, identifier).status, changes(world, before)) == (ContractStatus.ENDED, {})
 
 
 @pytest.mark.parametrize(("rules_version", "delivered", "paid"), [(5, 500, 9_800), (4, 510, 10_200)])

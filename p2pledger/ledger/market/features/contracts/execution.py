@@ -107,7 +107,8 @@ def begin(books: Books, agreed: AgreeContract, contract: Contract, place: BlockC
 def _wait(books: Books, place: BlockContext, identifier: bytes, row: ContractRow, contract: Contract) -> None:
     """For the next moment of the terms. If there is none, it has ended as agreed."""
     time_ms = next_ms(books, contract, State.decode(row.state))
-    row = replace(row, status=ContractStatus.RUNNING, owed=(), owed_at=0)
+    owed_at = row.owed_at if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) else 0
+    row = replace(row, status=ContractStatus.RUNNING, owed=(), owed_at=owed_at)
     if time_ms is None:
         end(books, place, identifier, row, ContractStatus.ENDED, 0)
     else:
@@ -167,7 +168,8 @@ def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     for asset, payoff in sorted(exact.items()):
         amounts[asset], rest = divmod(payoff, unit_of(books, asset))
         rests.append(Rest(asset, rest))
-    owed_at = max(state.time, calendar_of(books, contract.terms).day_of(asked_ms) * DAY)
+    # A closed day or a missing price may have held up the previous payment, and this one with it.
+    owed_at = max(state.time, row.owed_at, calendar_of(books, contract.terms).day_of(asked_ms) * DAY)
     row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
     return replace(row.owing(place, amounts), owed_at=owed_at, rests=tuple(rests))
 

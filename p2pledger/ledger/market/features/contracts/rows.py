@@ -82,7 +82,8 @@ class ContractRow(PartRow):
     """A contract under its identifier, and how far it has come. It is kept when it has ended.
 
     ``next_ms`` is when the ledger looks at it again, 0 if never. ``owed`` is what has not been paid since ``owed_at``,
-    a moment by the clocks of its calendar. ``exercised`` is the moment at which a right was used, or 0.
+    a moment by the clocks of its calendar, which version 5 keeps after the payment. ``exercised`` is the moment at
+    which a right was used, or 0.
     """
 
     table: ClassVar[Table] = Table.CONTRACTS
