@@ -1,13 +1,24 @@
 """The independent books find the faults of rules version 4 when a fix is switched off, and planted faults."""
 
+from collections import Counter
 from pkgutil import resolve_name
 
 import pytest
 
+from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.obligations import collection
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
-from tests.ledger.market.market_world import BASE_CASH, DAY_MS, account
+from p2pledger.primitives.text.dates import day_text
+from tests.ledger.market.market_world import BASE_CASH, CASH, DAY_MS, account, founded
+from tests.ledger.market.test_contracts import agreed, begun
+from tests.ledger.market.test_contracts import loan as loan_terms
+from tests.ledger.market.trading import TODAY, at, calendar
+from tests.ledger.market.walk.books.contracts import Contracts
+from tests.ledger.market.walk.books.records import Block, Task
 from tests.ledger.market.walk.episodes import (
     backlog,
     chain,
@@ -102,6 +113,20 @@ def test_a_planted_fault_is_found(monkeypatch, name, fault, business, seed, find
     monkeypatch.setattr(name, fault(resolve_name(name)))
     with pytest.raises(AssertionError, match=finding):
         play(business, [], seed)
+
+
+@pytest.mark.parametrize(("utc_offset_minutes", "is_early"), [(600, False), (0, True)])
+def test_the_books_date_a_payment_by_the_day_of_its_calendar(utc_offset_minutes, is_early):
+    """At 22:30 UTC the day of the payment has begun ten hours further east, but not in UTC."""
+    world, terms = founded(), loan_terms(calendar="TARGET", maturityDate=day_text(TODAY + 3), dayCountConvention="A365")
+    world.do(calendar(utc_offset_minutes=utc_offset_minutes), "operator")
+    operation = agreed(**terms | {"cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None})
+    begun(world, operation)
+    books, contracts, time_ms = Books(world.version), Contracts(Counter()), at(TODAY, 22, 30)
+    contracts.enter(Block(time_ms, NEWEST_RULES, books, books, [operation], [], [], has_backlog=False))
+    lent = Movement(CASH, operation.by, FREE_SPOT, operation.other, FREE_SPOT, 10_000, Cause.OWNER, 0)
+    findings = list(contracts.task(Task(DueKind.CONTRACT, operation.id, time_ms, books, books, [lent], [], {})))
+    assert ["an event was repeated or skipped" in each for each in findings] == [True] * is_early
 
 
 def test_a_debt_that_falls_without_a_payment_is_found(monkeypatch):
