@@ -90,6 +90,8 @@ def test_flows_take_a_calendar_of_the_ledger(p2pledger: Command, place: Place, t
     file = saved(tmp_path / "loan.json", **shifted)
     assert f"{after(183)}  interest" in p2pledger("contract", "flows", file, *place).data
     assert p2pledger("contract", "lint", file, *place).code == 0
+    unknown = p2pledger("contract", "lint", saved(tmp_path / "other.json", calendar="COUPON"), *place)
+    assert (unknown.code, "calendar 'COUPON' is not on the ledger" in unknown.data) == (1, True)
     alone = p2pledger("contract", "flows", file, "--directory", tmp_path / "none")
     assert (alone.code, "the calendar 'COUPONS' is not known" in alone.talk) == (2, True)
 

@@ -185,6 +185,13 @@ def test_a_right_has_the_columns_of_its_exercise(p2pledger: Command, tmp_path: P
     assert "nominalInterestRate" not in settlement
 
 
+@pytest.mark.parametrize("directory", ["none", "."], ids=["no directory", "no ledger in it"])
+def test_lint_notes_a_calendar_that_it_cannot_check(p2pledger: Command, tmp_path: Path, directory: str) -> None:
+    file = saved(tmp_path / "loans.json", {"bond": BOND | {"calendar": "TARGET"}})
+    done = p2pledger("contract", "lint", file, "--directory", tmp_path / directory)
+    assert (done.code, "calendar 'TARGET' could not be checked" in done.data) == (0, True)
+
+
 def test_the_example_of_each_type_runs(p2pledger: Command, tmp_path: Path) -> None:
     file = tmp_path / "all.json"
     file.write_text(p2pledger("contract", "example").data)

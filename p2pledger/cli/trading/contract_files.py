@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from p2pledger.contracts.terms import Terms
     from p2pledger.primitives.errors import InvalidInput
 
+    _Calendars = Callable[[], dict[str, BusinessDays] | None]
+
 __all__ = ["AssumeOption", "FileArgument", "app", "only_contract", "print_flows", "sheet_text", "values_of"]
 
 app = typer.Typer(help="Read, check, compare and project standard contracts.", no_args_is_help=True)
@@ -120,7 +122,7 @@ def flows(
     from p2pledger.contracts.types import contract_of
 
     latest, assumed, found = _moment(until), values_of(assume), {}
-    days_of = _business_days(directory, node, reader)
+    days_of = _business_days(_calendars(directory, node, reader))
 
     def project(filed: Filed) -> None:
         observed = filed.observed.assuming(assumed)
@@ -155,10 +157,13 @@ def lint(
     from p2pledger.contracts.types import lint as faults_in
 
     found: dict[str, list[Fault]] = {}
-    days_of = _business_days(directory, node, reader)
+    calendars = _calendars(directory, node, reader)
+    days_of = _business_days(calendars)
 
     def check(filed: Filed) -> None:
         found[filed.name] = faults_in(filed.terms, filed.until, days_of(filed.terms))
+        if not any(each.is_fatal for each in found[filed.name]):
+            found[filed.name] += _calendar_faults(filed.terms.calendar, calendars)
 
     def unread(name: str, error: InvalidInput) -> None:
         found[name] = [Fault("", error.what, error.hint)]
@@ -250,7 +255,7 @@ def diff(
 
     one, other = only_contract(first), only_contract(second)
     words, latest, assumed = differences(one.terms, other.terms), _moment(until), values_of(assume)
-    unknown, days_of = "", _business_days(directory, node, reader)
+    unknown, days_of = "", _business_days(_calendars(directory, node, reader))
     try:
         money = payments(
             *(
@@ -313,26 +318,54 @@ async def ledger_calendars(client: Questions) -> dict[str, BusinessDays]:
     return {row.name: row.is_business_day for row in rows}
 
 
-def _business_days(directory: Path, node: str, reader: str) -> Callable[[Terms], BusinessDays | None]:
-    """Return a lookup of the ledger's calendars. It asks a node once, and only for terms that need the answer."""
+def _calendars(directory: Path, node: str, reader: str) -> _Calendars:
+    """Return a function that reads the ledger's calendars once. It returns None if there is no ledger."""
     from functools import cache
 
-    from p2pledger.contracts.schedules import CALENDARS
-
     @cache
-    def calendars() -> dict[str, BusinessDays]:
+    def calendars() -> dict[str, BusinessDays] | None:
+        if not (node or directory.exists()):
+            return None
         return read_view(directory, node, lambda client, _: ledger_calendars(client), reader)[0]
 
-    def counts_days(terms: Terms) -> bool:
-        is_own = terms.businessDayConvention != "NOS" or bool(terms.fixingPeriod and terms.fixingPeriod.days)
-        return is_own or any(counts_days(each.terms) for each in terms.contractStructure if each.terms)
+    return calendars
+
+
+def _counts_days(terms: Terms) -> bool:
+    """Return whether the schedule depends on business days."""
+    is_own = terms.businessDayConvention != "NOS" or bool(terms.fixingPeriod and terms.fixingPeriod.days)
+    return is_own or any(_counts_days(each.terms) for each in terms.contractStructure if each.terms)
+
+
+def _business_days(calendars: _Calendars) -> Callable[[Terms], BusinessDays | None]:
+    """Return a lookup of the ledger's calendars that asks a node only for terms that need the answer."""
+    from p2pledger.contracts.schedules import CALENDARS
 
     def days_of(terms: Terms) -> BusinessDays | None:
-        if terms.calendar in CALENDARS or not counts_days(terms) or not (node or directory.exists()):
+        if terms.calendar in CALENDARS or not _counts_days(terms):
             return None
-        return calendars().get(terms.calendar)
+        return (calendars() or {}).get(terms.calendar)
 
     return days_of
+
+
+def _calendar_faults(name: str, calendars: _Calendars) -> list[Fault]:
+    """Check that the ledger has a calendar. Signing needs it for the settlement times, even if it moves no date."""
+    from p2pledger.contracts.checks import Fault
+    from p2pledger.contracts.schedules import CALENDARS
+    from p2pledger.primitives.errors import P2PLedgerError
+
+    if name in CALENDARS:
+        return []
+    try:
+        known = calendars()
+    except P2PLedgerError:  # The other checks need no node.
+        known = None
+    if known is None:
+        hint = "Signing needs it on the ledger. Name a running one with --directory"
+        return [Fault("calendar", f"'{name}' could not be checked", hint, is_fatal=False)]
+    hint = f"Signing refuses it. Known are {', '.join([*CALENDARS, *known])}"
+    return [] if name in known else [Fault("calendar", f"'{name}' is not on the ledger", hint)]
 
 
 def _moment(until: str) -> int:
