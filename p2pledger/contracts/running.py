@@ -37,6 +37,8 @@ SPACE: Final = 1_000
 """Between the ranks of two kinds of events, for those of one kind that happen at the same moment."""
 _MOST_EVENTS: Final = 25_000
 """On one agenda: two a day for thirty years."""
+_BOUNDED: Final = ("PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "SWPPV")
+"""The types whose events stay between their initial exchange and their maturity."""
 _SIGNS: Final = {"RPA": 1, "RPL": -1, "RFL": 1, "PFL": -1, "RF": 1, "PF": -1, "BUY": 1, "SEL": -1}
 
 
@@ -303,7 +305,7 @@ class Contract:
         named |= {terms.capitalizationEndDate, terms.exerciseDate, *looked.moments}
         convention = terms.businessDayConvention
         # An instalment or a reset that a holiday moved before the loan begins, or after it ends, would do nothing.
-        is_bounded = self.keeps_order and terms.contractType in ("PAM", "LAM", "NAM", "ANN", "LAX", "SWPPV")
+        is_bounded = self.keeps_order and terms.contractType in _BOUNDED
         first = terms.initialExchangeDate or 0
         agenda: list[Due] = []
         tick = self.tick
@@ -343,6 +345,13 @@ class Contract:
             # A holiday cannot move a payment before the exercise that fixes its amount.
             fixed = {due.agreed for due in agenda if due.type == "XD"}
             agenda = [due._replace(time=due.agreed) if due.time < due.agreed in fixed else due for due in agenda]
+            if terms.contractType in ("FXOUT", "OPTNS", "FUTUR"):
+                # Nor can it move their only payment to the status date, or before a purchase or a termination.
+                bounds = (terms.statusDate + 1, terms.purchaseDate or 0, terms.terminationDate or 0)
+                agenda = [
+                    due._replace(time=due.agreed) if any(due.time < each <= due.agreed for each in bounds) else due
+                    for due in agenda
+                ]
             agenda = [due for due in agenda if due.time > status]
         agenda.sort(key=_PLACE)
         last = (0, 0)

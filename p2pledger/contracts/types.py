@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from p2pledger.contracts import accounts, forwards, guarantees, loans, positions, swaps
 from p2pledger.contracts.checks import Fault, faults_of
+from p2pledger.contracts.moments import DAY, moment_text
 from p2pledger.contracts.observed import NOTHING, Observed
 from p2pledger.contracts.running import Contract, Family, Select
 from p2pledger.contracts.schedules import CALENDARS, BusinessDays
@@ -36,6 +39,10 @@ FAMILIES: Final[dict[str, Family]] = {
     "CEG": guarantees.CEG,
     "CEC": guarantees.CEC,
 }
+_COUPONS: Final = ("IP", "IPCI", "IPFX", "IPFL")
+_WITH_COUPONS: Final = ("PAM", "LAM", "NAM", "ANN", "LAX", "SWPPV")
+_LINTED_DAYS: Final = 31
+"""How far beyond its status date ``lint`` plans a contract, if the caller names no end."""
 
 
 def contract_of(
@@ -72,6 +79,26 @@ def _days_of(part: Terms, whole: Terms, is_open: BusinessDays | None, rules_vers
     return (is_open or CALENDARS.get(whole.calendar)) if part.calendar in ("NC", whole.calendar) else None
 
 
+def lost_events(whole: Contract) -> Iterator[Fault]:
+    """Yield the events that the status date drops. ``whole`` is made with ``select=list``, and so has all events.
+
+    The state on the status date follows the agreed dates, and the agenda follows the payment days. An event with the
+    status date between the two is in neither. The terms do not say whether it was paid, so the ledger refuses them.
+    """
+    terms, status, first = whole.terms, whole.terms.statusDate, whole.terms.initialExchangeDate or 0
+    # Without accruedInterest, interest accrues from the last agreed coupon date, even if that coupon is still to come.
+    is_accrual_derived = terms.contractType in _WITH_COUPONS and terms.accruedInterest is None
+    for due in whole.agenda:
+        is_early = due.time <= status < due.agreed and due.type not in ("", "PRF")
+        is_late = due.agreed <= status < due.time and due.type in _COUPONS and is_accrual_derived
+        if (is_early or is_late) and due.agreed > first:
+            what = f"splits {due.type} of {moment_text(due.agreed)[:10]} from its payment day"
+            yield Fault("statusDate", what, "The ledger refuses this. Put it before both days, or after", False)
+    if terms.contractType in ("OPTNS", "FUTUR") and terms.exerciseDate is None and (terms.maturityDate or 0) <= status:
+        what = "is missing, and maturity is not after statusDate"
+        yield Fault("exerciseDate", what, "The ledger refuses this. Name it, with exerciseAmount", False)
+
+
 def lint(terms: Terms, until: int = 0, is_open: BusinessDays | None = None) -> list[Fault]:
     """All that is wrong with a contract and with those it is built on; empty if nothing is."""
     faults = list(faults_of(terms))
@@ -84,4 +111,8 @@ def lint(terms: Terms, until: int = 0, is_open: BusinessDays | None = None) -> l
             contract_of(terms, until=until or terms.statusDate + 1, is_open=is_open)
         except InvalidInput as error:
             faults.append(Fault("", error.what, error.hint))
+        else:
+            with suppress(InvalidInput):  # Its past events may be too many to plan.
+                horizon = until or terms.statusDate + _LINTED_DAYS * DAY
+                faults += lost_events(contract_of(terms, until=horizon, is_open=is_open, select=list))
     return faults

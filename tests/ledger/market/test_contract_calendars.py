@@ -12,16 +12,34 @@ import pytest
 
 from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.moments import DAY
-from p2pledger.contracts.progress import progress_of, resume
+from p2pledger.contracts.observed import NOTHING
+from p2pledger.contracts.progress import progress_of, remaining, resume
+from p2pledger.contracts.running import State
 from p2pledger.contracts.terms import Terms
-from p2pledger.contracts.types import contract_of
+from p2pledger.contracts.types import contract_of, lint
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.features.calendars.rows import FormerCalendar
 from p2pledger.ledger.market.features.contracts.execution import ContractStatus
 from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
+from p2pledger.primitives.market.contracts import PublishValue
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.views import Contracts
 from p2pledger.primitives.text.dates import day_text
-from tests.ledger.market.market_world import account, founded
+from tests.ledger.market.market_world import BOND, account, founded
 from tests.ledger.market.test_bonds import bond, live, paid
-from tests.ledger.market.test_contracts import agreed, begun, changes, everything, loan, option, publish, row_of
-from tests.ledger.market.test_servicing import market
+from tests.ledger.market.test_contracts import (
+    agreed,
+    begun,
+    changes,
+    everything,
+    forward,
+    loan,
+    option,
+    publish,
+    row_of,
+)
+from tests.ledger.market.test_servicing import market, told
 from tests.ledger.market.trading import TODAY, at, calendar
 
 OPERATOR, MONTH_END = account("operator"), TODAY + 59
@@ -98,16 +116,140 @@ def test_a_reopened_day_debits_its_instalment_once(signed_under: int, executed_u
 @pytest.mark.parametrize("convention", ["CSP", "SCP"])
 @pytest.mark.parametrize("holidays", [(TODAY + 3,), (TODAY + 3, TODAY + 4)], ids=["one day", "two days"])
 def test_an_instalment_brought_forward_under_version_4_is_not_repeated(convention: str, holidays: tuple) -> None:
-    """The holidays are withdrawn after the upgrade, before the contract's next task."""
+    """The holidays are withdrawn before the upgrade, so only the contract's state shows them."""
     world = founded(rules_version=4)
     world.do(replace(calendar(), holidays=holidays), "operator")
     terms = {"nominalInterestRate": "0", "cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None}
     begun(world, agreed(**instalments(convention, holidays[-1], "P1W") | terms))
     live(world, TODAY + 3)
-    world.rules_version, before = 5, everything(world)
     world.do(calendar(), "operator")
+    world.rules_version, before = 5, everything(world)
     live(world, TODAY + 12)
     assert changes(world, before) == {("alice", "cash"): 200, ("bob", "cash"): -200}
+
+
+@pytest.mark.parametrize("convention", ["SCMF", "SCMP", "CSP"])
+@pytest.mark.parametrize("change", ["withdrawn", "reopened", "declared", "closed"])
+def test_a_calendar_change_after_the_upgrade_repeats_and_skips_nothing(convention: str, change: str) -> None:
+    """Wednesday's coupon is the last event under version 4. Thursday's instalment precedes it if Thursday is closed."""
+    world, holiday = founded(rules_version=4), replace(calendar(), holidays=(MONTH_END,))
+    closing, reopening = CloseDay(OPERATOR, "TARGET", MONTH_END, "storm"), ReopenDay(OPERATOR, "TARGET", MONTH_END)
+    earlier, later = {
+        "withdrawn": ([holiday], calendar()),
+        "reopened": ([calendar(), closing], reopening),
+        "declared": ([calendar()], holiday),
+        "closed": ([calendar()], closing),
+    }[change]
+    world.do(earlier, "operator")
+    coupons = {"nominalInterestRate": "0", "cycleAnchorDateOfInterestPayment": day_text(MONTH_END - 1)}
+    identifier = begun(world, agreed(**instalments(convention, MONTH_END, "P1W") | coupons))
+    live(world, TODAY + 2)
+    before = everything(world)
+    live(world, MONTH_END)
+    world.rules_version = 5
+    world.do(later, "operator")
+    world.do(calendar(holidays=(MONTH_END,) * (change == "declared"), settlement=15 * 60), "operator")
+
+    [line] = told(world, Contracts, "contract_with_progress", identifier).lines
+    is_open = require_calendar(Books(world.version), "TARGET").is_business_day
+    ahead = remaining(Terms.decode(line.terms), NOTHING, is_open, 4, State.decode(line.state), line.progress)
+    projected = sum(event.payoff for event in ahead if event.type == "PR" and event.time < (MONTH_END + 9) * DAY)
+    assert changes(world, before).get(("alice", "cash"), 0) + projected * 100 // ONE == 400
+
+    live(world, MONTH_END + 9)
+    assert changes(world, before) == {("alice", "cash"): 400, ("bob", "cash"): -400}
+    assert len(list(Books(world.version).rows(FormerCalendar))) == 1
+
+
+def test_a_contract_of_version_5_is_signed_by_the_present_calendar() -> None:
+    """By the former calendar, Tuesday's instalment would fall on the status date."""
+    world = founded(rules_version=4)
+    world.do(calendar(holidays=(TODAY + 1,)), "operator")
+    world.rules_version, before = 5, everything(world)
+    world.do(calendar(), "operator")
+    terms = {"nominalInterestRate": "0", "initialExchangeDate": day_text(TODAY - 7)}
+    begun(world, agreed(**instalments("CSP", TODAY + 1) | terms))
+    live(world, TODAY + 2)
+    assert changes(world, before) == {("alice", "cash"): 200, ("bob", "cash"): -200}
+
+
+def test_a_coupon_of_version_4_is_announced_once_when_its_holiday_is_withdrawn() -> None:
+    world = market(rules_version=4)
+    terms = {"cycleAnchorDateOfInterestPayment": day_text(MONTH_END), "maturityDate": day_text(MONTH_END + 7)}
+    serviced = bond(calendar="TARGET", businessDayConvention="SCMF", dayCountConvention="A365", **terms)
+    world.do([calendar(holidays=(MONTH_END,)), serviced], "operator", "issuer", "csdc")
+    live(world, TODAY + 5)
+    world.rules_version = 5
+    world.do(calendar(), "operator")
+    live(world, MONTH_END + 9)
+    assert paid(world) == [92, 12], "57 days, then eight, rounded down for each of two holders"
+
+
+@pytest.mark.parametrize("settlement", [{"deliverySettlement": "S"}, {"settlementPeriod": "P1D"}], ids=str)
+@pytest.mark.parametrize("case", ["plain", "bought", "bought before the holidays are declared"])
+def test_holidays_drop_no_payment_of_a_forward(settlement: dict[str, str], case: str) -> None:
+    """The last business day before its payment is the status date."""
+    world, holidays = founded(), calendar(holidays=(TODAY + 1, TODAY + 2, TODAY + 3))
+    world.do(calendar() if "declared" in case else holidays, "operator")
+    terms = forward(maturityDate=day_text(TODAY + 2), calendar="TARGET", businessDayConvention="CSP", **settlement)
+    if "deliverySettlement" in settlement:  # 99.50 less 20 bonds at 4.00.
+        terms |= {"currency": terms["currency2"], "notionalPrincipal": "99.50"}
+        terms |= {"currency2": asset_text(BOND), "notionalPrincipal2": "20"}
+        world.do(PublishValue(account("auditor"), f"{asset_text(BOND)}/{terms['currency']}", TODAY + 2, "4"), "auditor")
+    if case != "plain":
+        terms |= {"purchaseDate": day_text(TODAY + 1), "priceAtPurchaseDate": "0"}
+    before = everything(world)
+    begun(world, agreed(publishers=("auditor",), **terms))
+    world.do(holidays, "operator")
+    live(world)
+    assert changes(world, before).get(("alice", "cash")) == (1_950 if "deliverySettlement" in settlement else -9_950)
+
+
+RUNNING = {"initialExchangeDate": day_text(TODAY - 30), "calendar": "MF", "businessDayConvention": "CSP"}
+FRIDAY, SATURDAY, SUNDAY = (day_text(TODAY + days) for days in (4, 5, 6))
+COUPON = RUNNING | {"statusDate": FRIDAY, "cycleAnchorDateOfInterestPayment": SATURDAY}
+FOLLOWING = COUPON | {"statusDate": SUNDAY, "businessDayConvention": "CSF"}
+INSTALMENT = RUNNING | {"statusDate": FRIDAY, "cycleAnchorDateOfPrincipalRedemption": SATURDAY}
+INSTALMENT |= {"cycleOfPrincipalRedemption": "P6M", "nextPrincipalRedemptionPayment": "10"}
+PLAIN_SWAP = {"contractType": "SWPPV", "contractRole": "RFL", "nominalInterestRate2": "0.02"}
+LEGS = [{"object": loan(**COUPON, gracePeriod=None), "referenceRole": role} for role in ("FIL", "SEL")]
+DROPPED = {
+    "PAM": (loan(**COUPON), "IP"),
+    **{name: (loan(contractType=name, **INSTALMENT), "PR") for name in ("LAM", "NAM", "ANN")},
+    "CLM": (loan(contractType="CLM", **COUPON), "IPCI"),
+    "SWPPV": (loan(**COUPON | PLAIN_SWAP), "IPFX"),
+    "SWAPS": (swap("CSP") | {"statusDate": FRIDAY, "gracePeriod": "P1D", "contractStructure": LEGS}, "IP"),
+    "PAM, following": (loan(**FOLLOWING), "IP"),
+    "SWPPV, following": (loan(**FOLLOWING | PLAIN_SWAP), "IPFX"),
+}
+
+
+@pytest.mark.parametrize("name", DROPPED)
+def test_a_payment_that_a_weekend_moves_across_the_status_date_is_refused(name: str) -> None:
+    terms, type_ = DROPPED[name]
+    operation, what = agreed(**terms), f"splits {type_} of {SATURDAY} from its payment day"
+    founded().refuse("bad_contract", operation, "alice", "bob", rule=f"statusDate {what}")
+    assert what in [fault.what for fault in lint(Terms.decode(operation.terms))]
+    begun(founded(rules_version=4), operation)
+
+
+def test_a_coupon_that_follows_the_status_date_is_paid_from_the_accrued_interest() -> None:
+    world = founded()
+    before = everything(world)
+    begun(world, agreed(**loan(**FOLLOWING | {"statusDate": SATURDAY}, accruedInterest="1")))
+    live(world, TODAY + 8)
+    assert changes(world, before) == {("alice", "cash"): 100, ("bob", "cash"): -100}
+
+
+def test_a_bond_whose_coupon_a_weekend_moves_to_the_status_date_is_refused() -> None:
+    rule = f"statusDate splits IP of {SATURDAY} from its payment day"
+    market().refuse("bad_contract", bond(**COUPON), "issuer", "csdc", rule=rule)
+
+
+def test_an_option_that_expired_unsettled_before_the_status_date_needs_its_exercise() -> None:
+    terms = option(maturityDate=day_text(TODAY), settlementPeriod="P2D", purchaseDate=None, priceAtPurchaseDate=None)
+    rule = "exerciseDate is missing, and maturity is not after statusDate"
+    founded().refuse("bad_contract", agreed(publishers=("auditor",), **terms), "alice", "bob", rule=rule)
 
 
 def test_a_coupon_is_announced_once_when_its_day_becomes_a_holiday() -> None:

@@ -9,13 +9,14 @@ from p2pledger.ledger.market.feature import (
     Feature,
     NotApplicable,
 )
+from p2pledger.ledger.market.features.calendars.rows import FormerCalendar
 from p2pledger.ledger.market.features.calendars.rules import RULES
 
 _NO_UNITS: Final = NotApplicable("a calendar moves dates, not units")
 
 CALENDARS: Final = Feature(
     name="calendars",
-    rows=(CalendarRow,),
+    rows=(CalendarRow, FormerCalendar),
     rules=RULES,
     scheduled_tasks={},
     views=(),

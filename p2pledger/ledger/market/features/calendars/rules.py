@@ -15,6 +15,7 @@ from p2pledger.ledger.market.conditions.calendars import (
     require_calendar,
     weekday_of,
 )
+from p2pledger.ledger.market.features.calendars.rows import put_calendar
 from p2pledger.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, CloseDay, ReopenDay, SetCalendar
@@ -74,7 +75,7 @@ class SetCalendarRule:
             operation.offset_changes,
             () if present is None else present.closed_days,
         )
-        books.put(CalendarRow, key, row)
+        put_calendar(books, place, row)
 
 
 def _require_sound(operation: SetCalendar) -> None:
@@ -116,7 +117,7 @@ class CloseDayRule:
         if len(kept) == _MOST_CLOSED:
             raise Refused(Reason.BAD_CALENDAR, f"{_MOST_CLOSED} days are closed at short notice")
         closed = tuple(sorted((*kept, ClosedDay(operation.day, operation.reason)), key=lambda one: one.day))
-        _put(books, replace(row, closed_days=closed))
+        _put(books, place, replace(row, closed_days=closed))
 
 
 class ReopenDayRule:
@@ -137,7 +138,7 @@ class ReopenDayRule:
         if row.closed_day(operation.day) is None:
             raise Refused(Reason.WRONG_TIME, f"{day_text(operation.day)} was not closed")
         closed = tuple([one for one in row.closed_days if one.day != operation.day])
-        _put(books, replace(row, closed_days=closed))
+        _put(books, place, replace(row, closed_days=closed))
 
 
 def _own_calendar(books: Books, operation: CloseDay | ReopenDay, place: BlockContext) -> CalendarRow:
@@ -151,8 +152,8 @@ def _own_calendar(books: Books, operation: CloseDay | ReopenDay, place: BlockCon
     return row
 
 
-def _put(books: Books, row: CalendarRow) -> None:
-    books.put(CalendarRow, calendar_key(row.name), replace(row, version=row.version + 1))
+def _put(books: Books, place: BlockContext, row: CalendarRow) -> None:
+    put_calendar(books, place, replace(row, version=row.version + 1))
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

@@ -126,7 +126,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
                 row.exercised,
                 row.rules_version,
                 Observed(),
-                row.progress,
+                row.known_progress(books, read.place),
             )
             payments = [(asset_id(event.currency), event) for event in events if event.payoff]
         except InvalidInput:

@@ -10,6 +10,8 @@ from typing import Annotated, ClassVar
 from p2pledger.contracts.running import Contract, State
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.contracts.terms import (
+    FAULTS,
+    recorded_progress,
     resumed,
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
@@ -114,6 +116,15 @@ class ContractRow(PartRow):
         """Return its terms and pending events under today's calendar. InvalidInput if they cannot be computed."""
         state = State.decode(self.state)
         return resumed(books, place, self.terms, state, self.progress, self.rules_version, self.exercised)
+
+    def known_progress(self, books: Books, place: BlockContext) -> bytes:
+        """Return ``progress`` for a projection. For a row of version 4 it is the one that its next task will record."""
+        if self.progress or self.ended_ms or not place.has(Gate.EVENTS_HAPPEN_ONCE):
+            return self.progress
+        try:
+            return recorded_progress(self.contract(books, place), State.decode(self.state))
+        except FAULTS:
+            return b""
 
     def other(self, account: bytes) -> bytes:
         """The other side."""

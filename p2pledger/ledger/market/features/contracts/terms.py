@@ -18,10 +18,11 @@ from p2pledger.contracts.progress import progress_of, resume
 from p2pledger.contracts.running import Contract, Event, Select, State
 from p2pledger.contracts.schedules import CALENDARS
 from p2pledger.contracts.terms import KINDS, Terms
-from p2pledger.contracts.types import contract_of
+from p2pledger.contracts.types import contract_of, lost_events
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
 from p2pledger.ledger.market.conditions.published import Published
+from p2pledger.ledger.market.features.calendars.rows import former_calendar
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -78,11 +79,13 @@ def running(
     rules_version: int = 0,
     select: Select | None = None,
     closed_days: int = 0,
+    *,
+    is_former: bool = False,
 ) -> Contract:
     """The contract as the ledger reckons it. InvalidInput where it cannot; ``unknown_calendar``.
 
     ``last`` is the moment up to which it has come. That day was a business day, whatever the calendar says since,
-    and the next ``closed_days`` days were not.
+    and the next ``closed_days`` days were not. ``is_former``: use the calendar as rules version 4 left it.
     ``rules_version`` is the one in its row. A contract keeps it for life: its stored state is a place in that version's
     schedule, and both sides signed for those payments. 0 means the version that introduced contracts.
     """
@@ -93,6 +96,8 @@ def running(
     told = Published(events=events, books=books, publishers=agreed.publishers, greatest_age=agreed.greatest_age)
     if calendar is NO_CALENDAR:
         return contract_of(terms, told, rules_version=rules_version, select=select)
+    if is_former:
+        calendar = former_calendar(books, calendar.name) or calendar
     last_day = last // DAY
 
     def is_open(day: int) -> bool:
@@ -117,9 +122,11 @@ def resumed(
     def build(select: Select | None) -> Contract:
         if select is not None:
             return running(books, agreed, exercised, state.time, rules_version, select)
+        # The state is a position in this schedule. Only rows of version 4 record no rules version.
+        schedule = partial(running, books, agreed, exercised, is_former=not rules_version)
         if state.rank == -1:  # As it was signed.
-            return running(books, agreed, exercised, 0, rules_version)
-        return _as_executed(partial(running, books, agreed, exercised, state.time, rules_version, None), state)
+            return schedule(0, rules_version)
+        return _as_executed(partial(schedule, state.time, rules_version, None), state)
 
     return resume(build, state, progress)
 
@@ -127,8 +134,8 @@ def resumed(
 def _as_executed(build: Callable[[int], Contract], state: State) -> Contract:
     """Return the schedule that led to a state of version 4. ``build`` takes the ``closed_days`` of ``running``.
 
-    If the state's last event is not at its place today, a holiday that had brought it forward may have been withdrawn.
-    Under SCMF and SCMP the state does not show from which side an event came.
+    If the state's last event is not at its place, a holiday that had brought it forward may have been withdrawn under
+    that version. Under SCMF and SCMP the state does not show from which side an event came.
     """
 
     def explains(contract: Contract) -> bool:
@@ -235,6 +242,8 @@ def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract:
         raise Refused(Reason.BAD_CONTRACT, f"it names no publisher of {told.asked[0]}")
     if contract.has(Gate.CONTRACT_TERMS_APPLY):
         _require_applied(contract)
+    if contract.has(Gate.EVENTS_HAPPEN_ONCE):
+        _require_complete(running(books, operation, rules_version=contract.rules_version, select=list))
     if contract.has(Gate.CONTRACT_AMOUNTS_FIT):
         _require_payable(books, events)
 
@@ -252,6 +261,14 @@ def _require_applied(contract: Contract) -> None:
         raise Refused(Reason.BAD_CONTRACT, "businessDayConvention: 30/360 needs CS..., or calendar MF")
     for part in contract.parts:
         _require_applied(part)
+
+
+def _require_complete(whole: Contract) -> None:
+    """Refuse terms whose status date would drop a payment or a fixing."""
+    for fault in lost_events(whole):
+        raise Refused(Reason.BAD_CONTRACT, f"{fault.term} {fault.what}")
+    for part in whole.parts:
+        _require_complete(part)
 
 
 def _require_payable(books: Books, events: list[Event]) -> None:

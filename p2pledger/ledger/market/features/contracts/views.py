@@ -86,7 +86,7 @@ def _line(read: Reading, identifier: bytes, row: ContractRow) -> ContractLine:
         ),
         _next(read, row),
         row.rules_version,
-        row.progress,
+        row.known_progress(read.books, read.place),
     )
 
 
