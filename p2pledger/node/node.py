@@ -131,8 +131,8 @@ class Node:
         self._attester = Attester(genesis, keypair)
         self._adopt_parameters()
         self._due: tuple[core.Version, int | None] | None = None
-        self._skipped: SkippedTime | None = None
         """When the first due work of which state has to be done."""
+        self._skipped: SkippedTime | None = None
         self._build: consensus.Build | None = None
         """The block that the engine asked for, and when it did so."""
         self._build_asked_ms = 0
