@@ -9,7 +9,7 @@ cimport cython
 from cpython.buffer cimport PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.list cimport PyList_New
-from cpython.long cimport PyLong_AsLongAndOverflow, PyLong_Check
+from cpython.long cimport PyLong_AsLongAndOverflow, PyLong_CheckExact
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free, malloc
@@ -892,7 +892,7 @@ cdef unsigned as_table(const p2l_state *state, object table) except? 0xffffffff:
     cdef unsigned number
     cdef int overflow = 0
     cdef long plain = -1
-    if PyLong_Check(table):  # Also a member of ``Table``.
+    if PyLong_CheckExact(table):
         plain = PyLong_AsLongAndOverflow(table, &overflow)
     number = plain if 0 <= plain < P2L_TABLES else as_index(table, P2L_TABLES, "table")
     if p2l_state_width(state, number) == 0:

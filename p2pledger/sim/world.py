@@ -401,8 +401,6 @@ class Machine:
     _lazy_group: int = 0
     """The group for which a late sync is planned."""
     _timer: int = 0
-    _timer_ms: int | None = None
-    """When the timer is to fire, by its own clock."""
     _workers: list[int] = field(default_factory=lambda: [0] * _WORKERS)
     _seen_height: int = -1
     _noted_height: int = 0
@@ -410,6 +408,8 @@ class Machine:
     _votes_sent: set[bytes] = field(default_factory=set)
     _told: set[int] = field(default_factory=set)
     """Sessions of which the running peer was told."""
+    _timer_ms: int | None = None
+    """When the timer is to fire, by its own clock."""
 
     def __post_init__(self) -> None:
         self._chance = stream(self.world.seed, "machine", self.name)

@@ -19,6 +19,7 @@ import msgpack
 from nacl.bindings import crypto_sign_open
 from nacl.exceptions import BadSignatureError
 
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.sim.checkers.elections import Delegation, Election, Stakes, Turns, View, Work, contradiction
 from p2pledger.sim.evidence import Evidence
 
@@ -253,7 +254,8 @@ class Books:
 
     def _fee(self, body: Any) -> int:
         fee = int(self.parameters[21]) * len(body[6])
-        if fee > body[5] and self.rules_version >= 4 and [operation[0] for operation in body[6]] == [14]:
+        has_free_reports = Gate.FREE_VALIDATOR_REPORTS.applies(self.rules_version)
+        if fee > body[5] and has_free_reports and [operation[0] for operation in body[6]] == [14]:
             seats = self.seats_of(self.epoch_of(self.height))
             return 0 if any(account_of(key) == body[4] for key, _, _ in seats) else fee  # A validator's report is free.
         return fee

@@ -437,7 +437,7 @@ def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: 
     mark = books.mark()
     try:
         trade = trade_of(books, identifier, row)
-        settle_part(books, place, identifier, row, trade, greatest_part(books, place, identifier, row, trade), 0)
+        settle_part(books, place, identifier, row, trade, greatest_part(books, identifier, row, trade, place), 0)
     except Refused:
         books.back_to(mark)
         return False

@@ -141,14 +141,20 @@ def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: byt
             books.put(PartialConsent, PartialConsent.key(heir, piece), said)
 
 
-def greatest_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, trade: Trade) -> int:
-    """The most units, fewer than all, for which every giver has its exact share free or committed to the trade."""
+def greatest_part(
+    books: Books, identifier: bytes, row: InstructionRow, trade: Trade, place: BlockContext | None = None
+) -> int:
+    """The most units, fewer than all, for which every giver has its exact share free or committed to the trade.
+
+    With ``place``, units reserved for debts do not count.
+    """
     given: dict[tuple[bytes, bytes], int] = {}
     for leg in trade.legs:
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
     most, committed = trade.delivery.amount - 1, committed_to(books, identifier, row)
     for (giver, asset), needed in given.items():
-        free = unreserved(books, place, giver, asset) - allocated(books, giver, asset)
+        free = books.holding(asset, giver).free if place is None else unreserved(books, place, giver, asset)
+        free -= allocated(books, giver, asset)
         most = min(most, trade.delivery.amount * (free + committed.get((giver, asset), 0)) // needed)
     return most
 
