@@ -47,7 +47,9 @@ def turns(rate: float, seconds: float, rounds: int) -> None:
             print(f"not correct: {'; '.join(run.faults)}")
             continue
         found[has_index].append(run.committed_per_s)
-        spent_us[has_index].append(1e6 * sum(node.cpu_s for node in run.nodes) / max(1, run.committed))
+        spent_us[has_index].append(
+            1e6 * sum(node.cpu_s / node.wall_s for node in run.nodes) / max(1, run.committed_per_s)
+        )
         what = "with" if has_index else "without"
         print(f"{what} index: {run.committed_per_s:,.0f} trades/s, nodes used {spent_us[has_index][-1]:.0f} us each")
     without, with_one = median(found[False]), median(found[True])

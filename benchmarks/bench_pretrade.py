@@ -54,7 +54,7 @@ def main() -> None:
     print(f"{cpu_model()}, {os.cpu_count()} cores, load {busy:.1f} before the run; {core.description()}")
     print(f"checks  {per_s:,.0f} a second in calls of {given.call}, from {len(checker.heights):,} states: {told}")
     print(f"trades  {run.committed_per_s:,.0f} a second: final after {final}")
-    print("cores   " + ", ".join(f"{node.name} {node.cpu_s / plan.seconds:.2f}" for node in run.nodes))
+    print("cores   " + ", ".join(f"{node.name} {node.cpu_s / node.wall_s:.2f}" for node in run.nodes))
 
 
 if __name__ == "__main__":

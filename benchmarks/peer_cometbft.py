@@ -173,9 +173,11 @@ def cometbft_run(settings: Mapping[str, str], plan: Plan, size_bytes: int) -> di
             json.dump(work, client.stdin)
         with client.stdout:
             client.stdout.readline()  # every node has told of a block: the window opens
+            time.sleep(plan.warmup_s)
             began_s, before = time.monotonic(), [usage_of(pid).cpu_s for pid in pids]
-            text = client.stdout.read()
+            time.sleep(plan.seconds - plan.warmup_s)
             took_s, after = time.monotonic() - began_s, [usage_of(pid).cpu_s for pid in pids]
+            text = client.stdout.read()
         if client.wait():
             raise subprocess.CalledProcessError(client.returncode, command)
     told = json.loads(text)
@@ -190,6 +192,7 @@ def cometbft_run(settings: Mapping[str, str], plan: Plan, size_bytes: int) -> di
     window_s = plan.seconds - plan.warmup_s
     in_window = sum(plan.warmup_s <= at < plan.seconds for at in told["committed_s"] if at)
     lags_s = sorted(sent_s - due_s for sent_s, due_s in zip(told["sent_s"], moments, strict=True))
+    blocks = sum(plan.warmup_s <= at < plan.seconds for at in told["blocks_s"])
     return {
         "plan": asdict(plan),
         "offered_per_s": round(len(latencies) / window_s, 2),
@@ -200,9 +203,7 @@ def cometbft_run(settings: Mapping[str, str], plan: Plan, size_bytes: int) -> di
         "unfinished": 0,
         "latencies": b64encode(latencies.encode()).decode(),
         "lag_p99_ms": round(1000 * percentile(lags_s, 0.99), 3),
-        "blocks": sum(at < plan.seconds for at in told["blocks_s"]),
-        # What they used until the last transaction was committed, as a share of the window.
-        "nodes": [{"cpu_s": (b - a) * plan.seconds / took_s} for a, b in zip(before, after, strict=True)],
+        "nodes": [{"cpu_s": b - a, "wall_s": took_s, "blocks": blocks} for a, b in zip(before, after, strict=True)],
         "faults": [],
     }
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from statistics import median
+from statistics import fmean, median
 from typing import Any, Final
 
 from p2pledger.bench.histogram import Histogram
@@ -21,13 +21,15 @@ from p2pledger.bench.progress import Progress
 from p2pledger.bench.results import Results
 from p2pledger.bench.runner import fresh_run
 from p2pledger.bench.settlement_run import Plan, lag_allowed_ms
+from p2pledger.bench.stages import stage_rows
 from p2pledger.bench.tables import PERCENTILES, histogram_of, percentile_columns
 
 __all__ = ["COLUMNS", "Settings", "measure_finality", "rows_of"]
 
 COLUMNS: Final = (
     "offered_per_s", "committed_per_s", "arrivals", *PERCENTILES, "committed", "rejected", "timed_out", "unfinished",
-    "lag_p99_ms", "blocks_per_s", "cores_used", "runs", "saturated", "correct", "faults",
+    "lag_p99_ms", "blocks_per_s", "cores_used", "runs", "saturated", "correct", "faults", "cpu_per_block_ms",
+    "cpu_per_trade_us",
 )  # fmt: skip
 """Fields of a row, in their order."""
 
@@ -69,20 +71,31 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
         progress.say(f"run {number} of {len(plans)}: {plan.workload}, {plan.arrivals}")
         results.add_run(fresh_run("settling", asdict(plan), progress))
         results.keep(rows_of(list(results.runs())))
-    results.finish(rows_of(list(results.runs())))
+    runs = list(results.runs())
+    rows = rows_of(runs)
+    stages = [
+        line
+        for row, group in zip(rows, _by_arrivals(runs), strict=True)
+        if row["p50_ms"] is not None
+        for line in stage_rows(row["arrivals"], group)
+    ]
+    results.finish(rows, {"stages": stages} if stages else None)
     return results
 
 
 def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
     """One row for each way of arrival, in the order in which they first came."""
+    return [_row(group) for group in _by_arrivals(runs)]
+
+
+def _by_arrivals(runs: Sequence[Mapping[str, Any]]) -> list[list[Mapping[str, Any]]]:
     groups: dict[str, list[Mapping[str, Any]]] = {}
     for run in runs:
         groups.setdefault(run["plan"]["arrivals"], []).append(run)
-    return [_row(group) for group in groups.values()]
+    return list(groups.values())
 
 
 def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    seconds = runs[0]["plan"]["seconds"]
     histograms = [histogram_of(run) for run in runs]
     faults = sorted({fault for run in runs for fault in run["faults"]})
     saturated = sum(_saturated(run, histogram) for run, histogram in zip(runs, histograms, strict=True)) * 2 >= len(
@@ -104,12 +117,34 @@ def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     }
     if faults or saturated:
         return row
-    row |= {
-        "committed_per_s": median(run["committed_per_s"] for run in runs),
-        "blocks_per_s": round(median(run["blocks"] for run in runs) / seconds, 2),
-        "cores_used": round(median(sum(node["cpu_s"] for node in run["nodes"]) for run in runs) / seconds, 2),
-    }
+    row["committed_per_s"] = median(run["committed_per_s"] for run in runs)
+    costs = [costs_of(run) for run in runs]
+    for name in costs[0]:
+        known = [value for cost in costs if (value := cost[name]) is not None]
+        row[name] = round(median(known), 2) if known else None
     return row | percentile_columns(histograms)
+
+
+def costs_of(run: Mapping[str, Any]) -> dict[str, float | None]:
+    """Blocks per second, cores of all validators, and the processor time of an average one per block and per trade.
+
+    A figure is None where its divisor is zero. Runs stored by e67925b lack ``wall_s``: their processor time and blocks
+    cover the whole run, whose length is taken from its series.
+    """
+    nodes = run["nodes"]
+    if all(node.get("wall_s") for node in nodes):
+        cores = sum(node["cpu_s"] / node["wall_s"] for node in nodes)
+        blocks_per_s = fmean(node["blocks"] / node["wall_s"] for node in nodes)
+    else:
+        wall_s = max([run["plan"]["seconds"], *(point[0] for point in run["series"])])
+        cores, blocks_per_s = sum(node["cpu_s"] for node in nodes) / wall_s, run["blocks"] / wall_s
+    each, trades_per_s = cores / len(nodes), run["committed_per_s"]
+    return {
+        "blocks_per_s": blocks_per_s,
+        "cores_used": cores,
+        "cpu_per_block_ms": 1e3 * each / blocks_per_s if blocks_per_s else None,
+        "cpu_per_trade_us": 1e6 * each / trades_per_s if trades_per_s else None,
+    }
 
 
 def _saturated(run: Mapping[str, Any], histogram: Histogram) -> bool:

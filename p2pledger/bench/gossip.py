@@ -108,7 +108,7 @@ def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     row |= {name: median(run[name] for run in runs) for name in ("delivered_per_s", "wire_in", "wire_out_max")}
     row |= percentile_columns([histogram_of(run) for run in runs])
     row["sustained"] = sum(_sustained(run) for run in runs) * 2 > len(runs)
-    row["cores_used"] = round(median(run["cpu_s"] for run in runs) / plan["seconds"], 2)
+    row["cores_used"] = round(median(run["cpu_s"] / (run.get("wall_s") or plan["seconds"]) for run in runs), 2)
     return row
 
 

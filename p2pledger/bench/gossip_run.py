@@ -120,6 +120,8 @@ class SpreadRun:
     """Payloads due and not delivered to all, every quarter of a second."""
     cpu_s: float
     faults: tuple[str, ...]
+    wall_s: float = 0.0
+    """The time in which ``cpu_s`` was used: the window, and the wait for the last payloads."""
 
     def values(self) -> dict[str, Any]:
         plain = {name: getattr(self, name) for name in self.__dataclass_fields__}
@@ -250,7 +252,7 @@ async def run_spread(plan: SpreadPlan, progress: Progress) -> SpreadRun:
         await _connect(nodes, plan.edges(), nursery)
         await trio.sleep(_REST_S)
         gc.collect()
-        began_cpu_s = time.process_time()
+        began_cpu_s, began_s = time.process_time(), time.monotonic()
         before = [node.sessions.counters for node in nodes]
         progress.say(f"{plan.size_bytes:,} bytes, {plan.arrivals}, {plan.nodes} nodes, for {plan.seconds:g} s")
         started_s = trio.current_time() + 0.05
@@ -259,7 +261,7 @@ async def run_spread(plan: SpreadPlan, progress: Progress) -> SpreadRun:
         lags_s = await _publish(nodes, payloads, moments, started_s)
         with trio.move_on_after(plan.limit_s):
             await board.all_done.wait()
-        cpu_s = time.process_time() - began_cpu_s
+        cpu_s, wall_s = time.process_time() - began_cpu_s, time.monotonic() - began_s
         after = [node.sessions.counters for node in nodes]
         for node in nodes:
             nursery.start_soon(node.sessions.stop)
@@ -295,6 +297,7 @@ async def run_spread(plan: SpreadPlan, progress: Progress) -> SpreadRun:
         backlog=tuple(backlog),
         cpu_s=round(cpu_s, 2),
         faults=tuple(sorted(board.faults)),
+        wall_s=round(wall_s, 3),
     )
 
 

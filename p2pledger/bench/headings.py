@@ -19,6 +19,8 @@ _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
         "carried_share": "carried when saturated (%)",
         "committed": "committed in all",
         "cores_used": "processors used",
+        "cpu_per_block_ms": "validator CPU per block (ms)",
+        "cpu_per_trade_us": "validator CPU per trade (us)",
         "d90_ms": "known to 90 % after (ms)",
         "degree": "neighbours of a node",
         "faults": "what was wrong",
@@ -30,6 +32,7 @@ _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
         "lag_p99_ms": "generator late, 99th percentile (ms)",
         "level": "instructions of the processor",
         "memory_mib": "memory (MiB)",
+        "near": "latency near",
         "nullified": "failed slots",
         "offered_per_s": "offered per second",
         "p50_ms": "median (ms)",
@@ -59,7 +62,7 @@ _UNITS: Final = (
 _PERCENT: Final = frozenset({"fill", "share", "upper_bound", "last_pass", "first_fail"})
 """Shares of 1 whose names do not end so."""
 _VERDICTS: Final = ("correct", "sustained", "passed")
-TEXTS: Final = frozenset({"arrivals", "faults", "what", "why"})
+TEXTS: Final = frozenset({"arrivals", "faults", "near", "what", "why"})
 """Columns of words: they are read from the left, and may take several lines."""
 
 

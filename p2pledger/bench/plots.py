@@ -96,6 +96,35 @@ def plot(
     return f"<figure>{caption}{''.join(parts)}</figure>"
 
 
+def bars(title: str, x_name: str, parts: Sequence[str], rows: Sequence[tuple[str, Sequence[float]]]) -> str:
+    """One figure with a stacked horizontal bar for each row: its name, and the length of each of the ``parts``.
+
+    The legend names the parts in the order in which they are stacked, so colour is not needed to tell them apart.
+    """
+    top, pitch = _TOP + 2 * _TEXT_LINE, 2 * _TEXT_LINE
+    left, bottom = 12 + _LETTER * max(len(_short(name)) for name, _ in rows), top + pitch * len(rows)
+    axis = _axis([sum(lengths) for _, lengths in rows], False, left, _WIDTH - 40)
+    drawn = [f'<text x="{(left + axis.end) / 2:.1f}" y="{bottom + 38}" text-anchor="middle">{escape(x_name)}</text>']
+    for value in axis.ticks():
+        x = axis.at(value)
+        drawn.append(f'<line class="grid" x1="{x:.1f}" y1="{top}" x2="{x:.1f}" y2="{bottom}"/>')
+        drawn.append(f'<text x="{x:.1f}" y="{bottom + 16}" text-anchor="middle">{_number(value)}</text>')
+    for number, part in enumerate(parts):
+        x = _LEFT + number * (_WIDTH - _LEFT) / len(parts)
+        drawn.append(f'<rect class="mark c{number}" x="{x:.1f}" y="{_TOP - 9}" width="9" height="9"/>')
+        drawn.append(f'<text x="{x + 15:.1f}" y="{_TOP}">{escape(part)}</text>')
+    for place, (name, lengths) in enumerate(rows):
+        y, total = top + pitch * place + 6, 0.0
+        drawn.append(f'<text x="{left - 6:.1f}" y="{y + 13}" text-anchor="end">{escape(_short(name))}</text>')
+        for number, (part, length) in enumerate(zip(parts, lengths, strict=True)):
+            x, total = axis.at(total), total + length
+            box = f'x="{x:.1f}" y="{y}" width="{axis.at(total) - x:.1f}" height="18" style="stroke:none"'
+            drawn.append(f'<rect class="mark c{number}" {box}><title>{escape(part)}: {length:.3g}</title></rect>')
+        drawn.append(f'<text x="{axis.at(total) + 6:.1f}" y="{y + 13}">{_number(total)}</text>')
+    svg = f'<svg viewBox="0 0 {_WIDTH} {bottom + _BOTTOM}" role="img" aria-label="{escape(title)}">'
+    return f"<figure><figcaption>{escape(title)}</figcaption>{svg}{''.join(drawn)}</svg></figure>"
+
+
 def _visible(line: Line, log_x: bool, log_y: bool) -> Line:
     at = [i for i, (x, y) in enumerate(line.points) if not ((log_x and x <= 0) or (log_y and y <= 0))]
     at = at[:: ceil(len(at) / _MOST_POINTS)] if len(at) > _MOST_POINTS else at

@@ -11,9 +11,10 @@ from typing import Any, Final
 
 from p2pledger.bench.headings import TEXTS, figure_text, heading, interval_text, telling_columns
 from p2pledger.bench.histogram import Histogram
-from p2pledger.bench.plots import Line, plot
+from p2pledger.bench.plots import Line, bars, plot
 from p2pledger.bench.results import Results
 from p2pledger.bench.settlement_run import lag_allowed_ms
+from p2pledger.bench.stages import STAGES
 from p2pledger.bench.tables import histogram_of
 from p2pledger.primitives.errors import InvalidInput
 
@@ -25,9 +26,9 @@ _SENTENCES: Final = ("faults", "why")
 """Columns that say in a sentence what was wrong."""
 _STYLE: Final = """
 :root { color-scheme: light dark; --ink: #1b1b1b; --paper: #ffffff; --faint: #d9d9d9;
-  --c0: #0b5fa5; --c1: #b3480b; --c2: #2d7a33; --c3: #7a3fa0; --c4: #8a6d00; --c5: #555555; }
+  --c0: #0b5fa5; --c1: #b3480b; --c2: #2d7a33; --c3: #7a3fa0; --c4: #8a6d00; --c5: #555555; --c6: #0a8080; }
 @media (prefers-color-scheme: dark) { :root { --ink: #e8e8e8; --paper: #16181a; --faint: #3a3d40;
-  --c0: #6db3f2; --c1: #f0995e; --c2: #7fce86; --c3: #c79be6; --c4: #dcc25a; --c5: #b5b5b5; } }
+  --c0: #6db3f2; --c1: #f0995e; --c2: #7fce86; --c3: #c79be6; --c4: #dcc25a; --c5: #b5b5b5; --c6: #5fd0d0; } }
 body { font: 15px/1.5 system-ui, sans-serif; color: var(--ink); background: var(--paper); max-width: 62rem;
   margin: 2rem auto; padding: 0 1rem; }
 table { border-collapse: collapse; font-variant-numeric: tabular-nums; font-size: 13px; }
@@ -51,7 +52,7 @@ svg text { fill: var(--ink); font-size: 12px; } .grid { stroke: var(--faint); }
 """ + "".join(
     f".line.c{i}, .lead.c{i}, .mark.c{i} {{ stroke: var(--c{i}); }} .mark.c{i} {{ fill: var(--c{i}); }}"
     f" svg text.c{i} {{ fill: var(--c{i}); }}\n"
-    for i in range(6)
+    for i in range(7)
 )
 
 
@@ -156,6 +157,9 @@ def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
         ],
         log_y=True,
     )
+    for group, called in (("p50", "median"), ("p99", "99th percentile")):
+        if stages := [row for row in results.summary.get("stages", ()) if row["near"] == group]:
+            yield stages_plot(f"Where the time goes, for trades near the {called}", stages)
     yield plot(
         "Trades committed over trades offered",
         "trades offered per second",
@@ -169,6 +173,12 @@ def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
         "cores",
         [Line("cores", tuple((row["offered_per_s"], row["cores_used"]) for row in rows))],
     )
+
+
+def stages_plot(title: str, rows: Sequence[Mapping[str, Any]]) -> str:
+    """A stacked bar for each row of ``stages.stage_rows``."""
+    lengths = [(row["arrivals"], [row[f"{name}_ms"] for name in STAGES]) for row in rows]
+    return bars(title, "milliseconds", STAGES, lengths)
 
 
 def _gossip_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterator[str]:

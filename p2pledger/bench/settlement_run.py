@@ -16,7 +16,7 @@ import time
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from itertools import islice, takewhile
 from math import ceil, floor, isfinite
 from pathlib import Path
@@ -31,13 +31,14 @@ from p2pledger.bench.netting import NettingDesk
 from p2pledger.bench.priority import ahead_of_others
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.propagation import BlockTimes, block_times
+from p2pledger.bench.stages import Breakdown, RecordingSession, Submissions, find_journeys, read_breakdown
 from p2pledger.bench.venue import VENUE
 from p2pledger.bench.workloads import BROKERS, CREDIT, NETTING, THOUSAND_LEG, workload
 from p2pledger.cluster.consortium import BANK, node_directory, validator_names
 from p2pledger.cluster.development import block_ms, development_parameters
 from p2pledger.cluster.directory import usage_of
 from p2pledger.cluster.local import Cluster
-from p2pledger.cluster.processes import NodeFailed, NodeStats
+from p2pledger.cluster.processes import NodeFailed
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.load.arrivals import Arrivals
 from p2pledger.load.books import Books
@@ -84,7 +85,7 @@ class Plan:
     ``trace``: follow each block through all nodes; ``disk``: the folder below which the nodes keep their data, the
     system's own for temporary files if it is empty; ``degree``: neighbours of each validator, 0 for all;
     ``tries_again``: whether orders that a node is too busy for are sent again until their client gives up; ``index``:
-    whether the first node keeps one."""
+    whether the first node keeps one; ``stages``: whether latencies are split into stages (``stages.py``)."""
 
     workload: str = "dvp"
     arrivals: str = "fixed:500"
@@ -102,6 +103,7 @@ class Plan:
     parameters: dict[str, int] = field(default_factory=dict)
     tries_again: bool = True
     index: bool = False
+    stages: bool = False
 
     def check(self) -> Self:
         """InvalidInput or BadConfiguration where it cannot be run."""
@@ -134,13 +136,18 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What one node used and moved in the window."""
+    """What one node used, moved and finalised in ``wall_s`` seconds, from the end of the warm-up to that of the window.
+
+    All figures come from the same two readings. A rate is one of them over ``wall_s``, not over the plan's seconds.
+    """
 
     name: str
     cpu_s: float
     rss_mib: float
     bytes_in: int
     bytes_out: int
+    wall_s: float = 0.0
+    blocks: int = 0
 
 
 def lag_allowed_ms(latencies: Histogram) -> float:
@@ -169,6 +176,7 @@ class Run:
     offered_per_s: float
     committed_per_s: float
     blocks: int
+    """Of the whole run, including the warm-up and the wait for the last orders."""
     nullified: int
     """Views that were nullified (simplex); slots that were missed or reverted (dpos, poa); 0 under pow and pos."""
     transaction_bytes: float
@@ -179,6 +187,8 @@ class Run:
     nodes: tuple[Usage, ...]
     faults: tuple[str, ...]
     """Why the run is not correct; empty if it is."""
+    stages: Breakdown = field(default_factory=dict)
+    """Empty unless the plan asks for it."""
 
     @property
     def is_correct(self) -> bool:
@@ -226,7 +236,7 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
             parameters=plan.cluster_parameters(),
             engine=plan.engine,
             network=network if plan.network else None,
-            trace=plan.trace,
+            trace=plan.trace or plan.stages,
             degree=plan.degree,
             opening=False,
             index=plan.index,
@@ -262,12 +272,13 @@ async def _run_on(
         books = Books(source.world)
         # Books are kept afterwards: while the window is open the generator has no time for them.
         finals: list[tuple[Order, int]] = []
+        submissions: Submissions = []
         load = Load(
             orders,
             moments=moments[: source.count],
             nodes=len(cluster.nodes),
             gateways=plan.gateways,
-            connect=lambda index: _gateway(cluster, index),
+            connect=lambda index: _gateway(cluster, index, submissions if plan.stages else None),
             patience_s=plan.limit_s,
             signed_ahead=len(moments),
             slot_s=_SLOT_S,
@@ -277,31 +288,38 @@ async def _run_on(
         load.on_final = lambda order, code: finals.append((order, code))
         progress.say(f"signing {load.count:,} orders")
         await load.sign_ahead()
-        before = {name: await cluster.node(name).stats() for name in cluster.nodes}
         progress.say(f"{load.count:,} orders, {plan.arrivals}, for {plan.seconds:g} s")
         series: list[tuple[float, int, int]] = []
+        usage: dict[str, Usage] = {}
         async with trio.open_nursery() as others, trio.open_nursery() as nursery:
             if meanwhile is not None:
                 await others.start(meanwhile, cluster, source.world)
             ended = trio.Event()
             if isinstance(venue, NettingDesk):
                 others.start_soon(venue.close_cycles, ended)
+            for name in cluster.nodes:
+                others.start_soon(_measure_usage, cluster, name, plan, load, usage)
             nursery.start_soon(_sample, load, plan.seconds, series, progress)
             with ahead_of_others():
                 await load.run()
             ended.set()
             nursery.cancel_scope.cancel()
-        usage = [await _usage(cluster, name, before[name]) for name in cluster.nodes]
         progress.say("waiting until all nodes agree, and counting again")
         faults, last_height = await _judge(cluster, plan, load, books, finals, height)
         if venue is not None and not faults:
             faults = await venue.faults(order.trade for order, code in finals if code == 0)
         nullified = await _failed(cluster, load, plan, height + 1, last_height)
+        journeys = []
+        if plan.stages and not faults:
+            async with cluster.connect(oversees=True) as client:
+                journeys = await find_journeys(client, load, submissions, warmup_s=plan.warmup_s, limit_s=plan.limit_s)
         opened_us = clock_us() - round(1_000_000 * (trio.current_time() - load.started_s))
         weights = {seat.name: seat.weight for seat in cluster.genesis.validators}
     # The nodes have ended: their traces are whole.
     times = _block_times(cluster.directory, weights, plan, opened_us)
-    return _result(plan, load, series, usage, faults, last_height - height, nullified, times)
+    nodes = [usage[name] for name in cluster.nodes]
+    run = _result(plan, load, series, nodes, faults, last_height - height, nullified, times)
+    return replace(run, stages=read_breakdown(journeys, cluster.directory, weights))
 
 
 def _final_s(plan: Plan) -> float:
@@ -319,9 +337,10 @@ def _enter(books: Books, order: Order, code: int) -> None:
 
 
 @asynccontextmanager
-async def _gateway(cluster: Cluster, index: int) -> AsyncIterator[Session]:
+async def _gateway(cluster: Cluster, index: int, submissions: Submissions | None) -> AsyncIterator[Session]:
     async with cluster.connect(BROKERS[index % len(BROKERS)], cluster.nodes[index]) as client:
-        yield ClientSession(client, client.settlements())
+        session = ClientSession(client, client.settlements())
+        yield session if submissions is None else RecordingSession(session, cluster.nodes[index], submissions)
 
 
 async def _sample(load: Load, seconds: float, series: list[tuple[float, int, int]], progress: Progress) -> None:
@@ -338,19 +357,27 @@ async def _sample(load: Load, seconds: float, series: list[tuple[float, int, int
         progress.show(elapsed_s, seconds, len(load.latencies_s))
 
 
-async def _usage(cluster: Cluster, name: str, before: NodeStats) -> Usage:
-    node = next(state for state in cluster.ps() if state.name == name)
+async def _measure_usage(cluster: Cluster, name: str, plan: Plan, load: Load, usage: dict[str, Usage]) -> None:
+    """Read a node's counters at the end of the warm-up and at the end of the window."""
+    node = cluster.node(name)
+    await load.opened.wait()
     try:
-        after = await cluster.node(name).stats()
-    except NodeFailed:  # that it is gone is found by the gate
-        after = before
-    rss_mib = usage_of(node.process.pid).rss_mib if node.process is not None else 0.0
-    return Usage(
+        await trio.sleep_until(load.started_s + plan.warmup_s)
+        before, begun_s = await node.stats(), trio.current_time()
+        # The readings stay apart even if an overloaded node gave the first one late.
+        await trio.sleep_until(max(load.started_s + plan.seconds, begun_s + (plan.seconds - plan.warmup_s) / 2))
+        after, ended_s = await node.stats(), trio.current_time()
+    except NodeFailed:  # the final checks report it
+        usage[name] = Usage(name, 0.0, 0.0, 0, 0)
+        return
+    usage[name] = Usage(
         name,
         round(after.cpu_s - before.cpu_s, 3),
-        round(rss_mib, 1),
+        round(usage_of(node.identity.pid).rss_mib if node.identity is not None else 0.0, 1),
         after.bytes_in - before.bytes_in,
         after.bytes_out - before.bytes_out,
+        round(ended_s - begun_s, 6),
+        after.height - before.height,
     )
 
 

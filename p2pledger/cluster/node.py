@@ -66,6 +66,8 @@ class NodeStats:
     cpu_s: float = 0.0
     bytes_in: int = 0
     bytes_out: int = 0
+    height: int = 0
+    """Of its newest final block."""
 
 
 class Node(ABC):
@@ -232,7 +234,7 @@ class Node(ABC):
     async def stats(self) -> NodeStats:
         """What the node has used and moved. NodeFailed if it is not running."""
         values = await self._ask("stats")
-        return NodeStats(float(values["cpu_s"]), int(values["bytes_in"]), int(values["bytes_out"]))
+        return NodeStats(float(values["cpu_s"]), int(values["bytes_in"]), int(values["bytes_out"]), values["height"])
 
     async def standing(self) -> Standing:
         """Where it stands, and whether anything is unfinished. NodeFailed if it is not running."""

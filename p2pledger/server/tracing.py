@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Iterable
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -57,10 +59,16 @@ class Tracer:
         self._file.close()
 
 
-def read_trace(path: Path) -> Trace:
-    """What a node wrote. BadConfiguration if it cannot be read or is none."""
+def read_trace(path: Path, *, only: Iterable[bytes] | None = None) -> Trace:
+    """Read a node's trace; with ``only``, just the lines of these batches and blocks, so that little memory is needed.
+
+    BadConfiguration if the file cannot be read or is no trace.
+    """
+    wanted = None if only is None else {item.hex() for item in only}
     try:
-        text = path.read_text(encoding="ascii")
+        with path.open(encoding="ascii") as file:
+            text = "".join(islice(file, 2))
+            text += "".join(line for line in file if wanted is None or wanted.issuperset(line.split(",")[3:4]))
     except (OSError, UnicodeDecodeError) as error:
         why = (error.strerror if isinstance(error, OSError) else "") or str(error)
         raise BadConfiguration("the trace cannot be read", where=str(path), why=why) from None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -90,6 +91,19 @@ def test_runs_are_merged_and_not_averaged() -> None:
     assert row["p50_ms"] == 1.0
     assert row["p99_ms"] == 1.0  # one of 200; the average of the two runs' own would be hundreds
     assert (row["runs"], row["committed"], row["blocks_per_s"]) == (2, 200, 9.0)
+
+
+def test_processor_time_is_divided_by_the_time_in_which_it_was_used() -> None:
+    nodes = [asdict(Usage(name, 9.0, 50.0, 1, 1, wall_s=18.0, blocks=360)) for name in "ABCD"]
+    [row] = finality.rows_of([run("fixed:10", [5.0] * 90, nodes=nodes)])
+    assert (row["cores_used"], row["blocks_per_s"]) == (2.0, 20.0)
+    assert (row["cpu_per_block_ms"], row["cpu_per_trade_us"]) == (25.0, 50_000.0)
+
+
+def test_a_released_run_counts_processor_time_until_its_last_order_ended() -> None:
+    nodes = [{"name": name, "cpu_s": 12.5} for name in "ABCD"]
+    [row] = finality.rows_of([run("fixed:10", [5.0], nodes=nodes, series=[[25.0, 1, 1]], blocks=0, committed_per_s=0)])
+    assert (row["cores_used"], row["cpu_per_block_ms"], row["cpu_per_trade_us"]) == (2.0, None, None)
 
 
 def test_a_run_that_is_not_correct_has_no_figures() -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.bench.settlement_run import Plan, failed_slots, nullified_between, run_plan
+from p2pledger.bench.stages import stage_rows
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import InvalidInput
 from tests.bench.silent import Silent
@@ -25,7 +26,7 @@ async def test_a_thousand_legs_settle_by_one_operation_and_are_counted_again() -
 
 @pytest.mark.slow
 async def test_a_run_follows_its_blocks_and_keeps_its_accounts() -> None:
-    plan = Plan("hot-account", "poisson:60", seconds=2, warmup_s=0.5, validators=2, gateways=2, trace=True)
+    plan = Plan("hot-account", "poisson:60", seconds=2, warmup_s=0.5, validators=2, gateways=2, trace=True, stages=True)
     run = await run_plan(plan, Silent())
     assert run.faults == ()
     assert run.submitted == run.committed + run.timed_out + run.unfinished + sum(run.rejected.values())
@@ -33,7 +34,14 @@ async def test_a_run_follows_its_blocks_and_keeps_its_accounts() -> None:
     assert run.block_times
     assert all(set(block.times_ms) >= {"voted", "final", "executed"} for block in run.block_times)
     assert {node.name for node in run.nodes} == {"CCDC", "CSDC"}
-    assert all(node.bytes_in > 0 for node in run.nodes)
+    assert all(node.bytes_in > 0 and node.wall_s >= 0.75 for node in run.nodes)
+    assert all(node.blocks <= run.blocks for node in run.nodes)
+    typical, slow = stage_rows(plan.arrivals, [run.values()])
+    assert (
+        0.99 * run.latencies.percentile_us(0.4) <= 1000 * typical["total_ms"] <= 1.01 * run.latencies.percentile_us(0.6)
+    )
+    assert typical["total_ms"] <= slow["total_ms"]
+    assert all(typical[f"{stage}_ms"] > 0 for stage in ("send", "batch", "vote", "notify"))
 
 
 @pytest.mark.parametrize(

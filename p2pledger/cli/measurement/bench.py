@@ -250,8 +250,11 @@ def bench_finality(
     out: OutOption = None,
     as_json: JsonOption = False,
     set_options: SetOption = None,
+    stages: Annotated[
+        bool, typer.Option("--stages/--no-stages", help="Trace the nodes, and split the latency into stages.")
+    ] = True,
 ) -> None:
-    """Measure how long it takes until a trade is final, over the offered load.
+    """Measure how long it takes until a trade is final, over the offered load, and where that time goes.
 
     \b
     Examples: p2pledger bench finality --rates 500,5000 --runs 5
@@ -275,6 +278,7 @@ def bench_finality(
         text,
         parameters=read_overrides(set_options),
         tries_again=retries,
+        stages=stages,
     )
     ways = list(arrivals or [])
     if not ways:

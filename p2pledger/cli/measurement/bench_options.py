@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 import textwrap
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Annotated, Any, Self
@@ -109,7 +110,7 @@ def tell(results: Results, as_json: bool) -> bool:
 
     Whether everything in them is correct: a fast wrong run has failed.
     """
-    from p2pledger.bench.headings import TEXTS, cell_text, heading, telling_columns
+    from p2pledger.bench.headings import heading
     from p2pledger.bench.report import write_report
 
     path = write_report(results)
@@ -123,12 +124,19 @@ def tell(results: Results, as_json: bool) -> bool:
         return is_correct
     print(results.note)
     if results.rows:
-        shown = telling_columns(results.rows)
-        titles = [textwrap.fill(heading(name), _TITLE_WIDTH) for name in shown]
-        cells = [[cell_text(row, name) for name in shown] for row in results.rows]
-        print(
-            table(titles, cells, right=[title for title, name in zip(titles, shown, strict=True) if name not in TEXTS])
-        )
+        print(_rows_text(results.rows))
     for name, value in results.summary.items():
-        print(f"{heading(name)}: {value}")
+        if name == "stages":
+            print(f"\nWhere the time of a trade goes:\n{_rows_text(value)}")
+        else:
+            print(f"{heading(name)}: {value}")
     return is_correct
+
+
+def _rows_text(rows: Sequence[Mapping[str, Any]]) -> str:
+    from p2pledger.bench.headings import TEXTS, cell_text, heading, telling_columns
+
+    shown = telling_columns(rows)
+    titles = [textwrap.fill(heading(name), _TITLE_WIDTH) for name in shown]
+    cells = [[cell_text(row, name) for name in shown] for row in rows]
+    return table(titles, cells, right=[title for title, name in zip(titles, shown, strict=True) if name not in TEXTS])

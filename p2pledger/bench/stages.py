@@ -1,0 +1,178 @@
+"""Splits the latency of a trade into stages, from the traces of the nodes (``network/tracing.py``).
+
+    send       from the moment at which the trade is due, until the generator sends it
+    batch      until its node has admitted it and put it into a batch; retries after *busy* count here
+    propose    until a leader has made the block that orders this batch
+    vote       until the votes of a quorum are on their disks and leave (Simplex only)
+    execute    until its node has executed the block
+    finalise   until its node knows that the block is final
+    notify     until the client has the outcome
+
+A stage ends at its event, or with the stage before it if that is later. Work that overlaps an earlier stage therefore
+counts as zero, and the stages of each trade add up to its latency exactly. The spreading of a batch is no stage of its
+own: it delays the proposal if the leader lacks the batch, and the votes if the batch travels with the proposal.
+
+Percentiles of stages do not add up, so the figures are means over two groups of settled trades: those whose latency is
+near the median, and those near the 99th percentile. Only these trades are looked up, after the window has closed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import accumulate, pairwise
+from math import ceil, floor
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2pledger.api.client import Client
+from p2pledger.cluster.consortium import node_directory
+from p2pledger.load.generator import Load, Outcome, Session
+from p2pledger.network.tracing import Timelines
+from p2pledger.node.effects import Stage
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.validators import quorum_of
+from p2pledger.server.tracing import TRACE_FILE, clock_us, read_trace
+
+STAGES: Final = ("send", "batch", "propose", "vote", "execute", "finalise", "notify")
+GROUPS: Final[Mapping[str, tuple[float, float]]] = {"p50": (0.45, 0.55), "p99": (0.985, 0.995)}
+"""The ranks by latency from which each group is drawn."""
+_MAX_GROUP_SIZE: Final = 100
+
+Submissions = list[tuple[float, str, Sequence[bytes]]]
+"""Each message of the generator: when it was sent on Trio's clock, to which node, and its transactions."""
+Breakdown = dict[str, dict[str, float]]
+"""For each group its number of ``trades``, and the mean of each stage: ``send_ms`` and so on."""
+
+
+class RecordingSession:
+    """A session that notes each message in ``submissions``, at no cost for each trade."""
+
+    def __init__(self, session: Session, node: str, submissions: Submissions) -> None:
+        self._session = session
+        self._node = node
+        self._submissions = submissions
+
+    async def submit(self, transactions: Sequence[bytes]) -> tuple[Sequence[int], int]:
+        self._submissions.append((trio.current_time(), self._node, transactions))
+        return await self._session.submit(transactions)
+
+    async def next_outcomes(self) -> Sequence[Outcome]:
+        return await self._session.next_outcomes()
+
+
+@dataclass(frozen=True, slots=True)
+class Journey:
+    """One settled trade: its node, batch and block, and the client's times in microseconds of the traces' clock."""
+
+    group: str
+    node: str
+    batch: bytes
+    block: bytes
+    due_us: int
+    sent_us: int
+    notified_us: int
+
+
+def sample(latencies_s: Mapping[int, float]) -> list[tuple[str, int]]:
+    """The trades to look up, as (group, number), evenly spread over the ranks of each group."""
+    ranked = sorted(latencies_s, key=latencies_s.__getitem__)
+    chosen: list[tuple[str, int]] = []
+    for group, (low, high) in GROUPS.items() if ranked else ():
+        band = ranked[floor(low * len(ranked)) : ceil(high * len(ranked))]
+        chosen += ((group, number) for number in band[:: ceil(len(band) / _MAX_GROUP_SIZE)])
+    return chosen
+
+
+async def find_journeys(
+    client: Client, load: Load, submissions: Submissions, *, warmup_s: float, limit_s: float
+) -> list[Journey]:
+    """Look up the batch and the block of a sample of the trades that were due after the warm-up and settled in time."""
+    chosen = sample({at: s for at, s in load.latencies_s.items() if load.moments[at] >= warmup_s and s <= limit_s})
+    wanted = {load.orders[number].data for _, number in chosen}
+    first_sent_s: dict[bytes, float] = {}
+    last_node: dict[bytes, str] = {}
+    for sent_s, node, transactions in submissions:
+        for data in wanted.intersection(transactions):
+            first_sent_s.setdefault(data, sent_s)
+            last_node[data] = node
+    offset_us = clock_us() - round(1e6 * trio.current_time())
+    by_height: dict[int, list[tuple[str, int]]] = {}
+    for group, number in chosen:
+        by_height.setdefault(load.heights[number], []).append((group, number))
+    journeys = []
+    for height, members in by_height.items():
+        block = Block.decode((await client.block(height)).block)
+        batches = {digest: await client.batch(digest) for digest in block.digests}
+        for group, number in members:
+            data, due_s = load.orders[number].data, load.due_s(number)
+            digest = next((digest for digest, batch in batches.items() if data in batch), None)
+            if digest is not None and data in last_node:
+                times_s = (due_s, first_sent_s[data], due_s + load.latencies_s[number])
+                times_us = (offset_us + round(1e6 * time_s) for time_s in times_s)
+                journeys.append(Journey(group, last_node[data], digest, block.id, *times_us))
+    return journeys
+
+
+def stages_us(journey: Journey, timelines: Timelines, weights: Mapping[str, int]) -> list[int] | None:
+    """The length of each of ``STAGES``; None if the traces do not reach to this trade's end."""
+    node, batch, block = journey.node, journey.batch, journey.block
+    batched, proposed = (timelines.first(timelines.made_by.get(item, ""), Stage.MADE, item) for item in (batch, block))
+    executed, final = (timelines.first(node, stage, block) for stage in (Stage.EXECUTED, Stage.FINAL))
+    if batched is None or proposed is None or executed is None or final is None:
+        return None
+    voted = _quorum_voted_us(timelines, weights, block) or proposed
+    events = (journey.due_us, journey.sent_us, batched, proposed, voted, executed, final, journey.notified_us)
+    ends = [min(end, journey.notified_us) for end in accumulate(events, max)]
+    return [end - start for start, end in pairwise(ends)]
+
+
+def _quorum_voted_us(timelines: Timelines, weights: Mapping[str, int], block: bytes) -> int | None:
+    votes = ((timelines.first(name, Stage.VOTED, block), weight) for name, weight in weights.items())
+    missing = quorum_of(sum(weights.values()))
+    for time_us, weight in sorted((time_us, weight) for time_us, weight in votes if time_us is not None):
+        missing -= weight
+        if missing <= 0:
+            return time_us
+    return None
+
+
+def read_breakdown(journeys: Sequence[Journey], directory: Path, weights: Mapping[str, int]) -> Breakdown:
+    """The stages of one run, from the directory of its cluster. The nodes must have ended, to flush their traces."""
+    if not journeys:
+        return {}
+    items = {item for journey in journeys for item in (journey.batch, journey.block)}
+    timelines = Timelines(read_trace(node_directory(directory, name) / TRACE_FILE, only=items) for name in weights)
+    return merge(
+        {journey.group: {"trades": 1, **{f"{name}_ms": us / 1000 for name, us in zip(STAGES, lengths, strict=True)}}}
+        for journey in journeys
+        if (lengths := stages_us(journey, timelines, weights)) is not None
+    )
+
+
+def merge(breakdowns: Iterable[Breakdown]) -> Breakdown:
+    """The means over all trades of several breakdowns."""
+    parts = list(breakdowns)
+    merged: Breakdown = {}
+    for group in GROUPS:
+        found = [part[group] for part in parts if group in part]
+        if trades := sum(means["trades"] for means in found):
+            merged[group] = {"trades": trades}
+            for key in (f"{name}_ms" for name in STAGES):
+                merged[group][key] = round(sum(means[key] * means["trades"] for means in found) / trades, 3)
+    return merged
+
+
+def stage_rows(arrivals: str, runs: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """One row for each group, over the stored runs of one load."""
+    return [
+        {
+            "arrivals": arrivals,
+            "near": group,
+            **means,
+            "total_ms": round(sum(means[f"{name}_ms"] for name in STAGES), 3),
+        }
+        for group, means in merge(run.get("stages", {}) for run in runs).items()
+    ]
