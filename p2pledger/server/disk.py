@@ -36,27 +36,32 @@ class Disk:
 
     def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
         self._now_s = now_s
-        self._thread = JobThread("disk")
+        self.thread = JobThread("disk")
+        """For the commits that ``commit_inline`` declines."""
         self._trials = self._to_go = _LEAST_TRIALS
         self._usual_s = 0.0
         self.at_once = 0
         """Commits that the task has made itself."""
 
     def __enter__(self) -> Disk:
-        self._thread.__enter__()
+        self.thread.__enter__()
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._thread.__exit__(kind, error, trace)
+        self.thread.__exit__(kind, error, trace)
 
     async def run(self, commit: Callable[[], object], size_bytes: int) -> None:
         """Commit so many bytes, and raise what that raises."""
+        if not self.commit_inline(commit, size_bytes):
+            await self.thread.run(commit)
+
+    def commit_inline(self, commit: Callable[[], object], size_bytes: int) -> bool:
+        """Commit now and return True, or return False if this commit belongs in the thread."""
         if self._to_go > 0 or size_bytes > _SMALL_BYTES:
-            await self._thread.run(commit)
             self._to_go = max(0, self._to_go - 1)
-            return
+            return False
         begun_s = self._now_s()
         commit()
         self.at_once += 1
@@ -67,3 +72,4 @@ class Disk:
             self._trials = self._to_go = min(2 * self._trials, _MOST_TRIALS)
         elif self.at_once % _LEAST_TRIALS == 0:
             self._trials = max(self._trials // 2, _LEAST_TRIALS)
+        return True

@@ -1,11 +1,17 @@
 """Drives one ``Peer``: events in, one at a time; effects out, in order.
 
-One task steps. What has come together it takes in one turn, and only then the peer looks around, once for all of it
-(``Peer.look_around``): a busy node spends less on each. While a commit runs in its thread the stepping goes on, and
-what it asks to be stored next gathers in a group that is committed as a whole when the disk is free again (group
-commit). A disk that answers quickly gets small groups at once, without the thread (``disk.py``). A group with an own
-vote in it is committed as soon as possible, and what is sent after the vote waits for it; any other group is in no
-hurry: it is committed with the next vote, or after 50 ms, and nothing waits for it. What a send waits for:
+One task does all the work of a wake-up in one step, a *turn*:
+
+1. It reads every ready socket (``transport/poller.py``) and steps the peer through the frames, until nothing more has
+   arrived. A node that had to wait for a processor therefore handles more in each turn.
+2. The peer looks around, once for all of them (``Peer.look_around``). Small ``Compute`` jobs run inline, and their
+   results are stepped in the same turn.
+3. The records of the turn are committed as one group, if one of the node's own votes is among them. Other records wait
+   for the next vote, or for 50 ms, and no send waits for them.
+4. Each session is written once: before the commit if none of its frames waits for it, otherwise after it.
+
+A fast disk gets small groups inline (``disk.py``). While a commit runs in the thread, turns go on and their records
+gather in the next group. What a send waits for:
 
     a vote waits for the disk                       its group
     none waits, but one is just being committed     that group
@@ -13,18 +19,19 @@ hurry: it is committed with the next vote, or after 50 ms, and nothing waits for
 
 So no vote leaves before it is durable with all that came before it, and under load a commit carries many steps.
 
-Readers wait while more than 8 MiB of frames have not been stepped through, stepping waits while more than 64 MiB of
-records have not been stored: a slow disk slows the peers down, it does not fill the memory.
+No socket is read while more than 8 MiB of frames wait to be stepped, and no frame is stepped while more than 64 MiB of
+records wait to be stored: a slow disk slows the peers down, it does not fill the memory.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
+from contextlib import closing, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from math import inf
-from time import perf_counter
+from time import perf_counter, thread_time
 from typing import Any, Final, Protocol
 
 import trio
@@ -47,6 +54,7 @@ from p2pledger.network.effects import (
     Started,
     TimerFired,
 )
+from p2pledger.network.transport.poller import Poller
 from p2pledger.primitives.chain.records import LAZY_MS, Record, must_be_durable
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.server.clock import Clock
@@ -68,10 +76,13 @@ _HURRY_BYTES: Final = 4 * 1_048_576
 """Bytes of records that are committed at once, without a vote among them."""
 _LATER: Final = Event()
 """Event of a mark that had to wait for the disk: what brought it about does not matter any more."""
+_LAZY_S: Final = LAZY_MS / 1_000
 _ABOUT_S: Final = 0.0001
-"""Least change by which the timer is moved."""
+"""Least change by which the timer is brought forward."""
 _TURN_S: Final = 0.005
-"""Longest stepping before the sockets get their turn."""
+"""Processor time after which a turn ends, so that its votes leave and other tasks run."""
+_MAX_TURN_S: Final = 0.1
+"""Elapsed time after which a turn ends, however little of it was processor time."""
 
 
 class Steps(Protocol):
@@ -91,7 +102,11 @@ class _Group:
 
     records: list[Record] = field(default_factory=list)
     effects: list[Send | Disconnect | Mark] = field(default_factory=list)
+    sessions: set[int] = field(default_factory=set)
+    """The sessions to which the effects send."""
     size_bytes: int = 0
+    due_s: float = inf
+    """When the group is committed without a vote, by Trio's clock. Set at the end of its first turn."""
     is_urgent: bool = False
     """An own vote is among the records."""
 
@@ -101,6 +116,10 @@ def _size_bytes(record: Record) -> int:
     return len(data) + _EVENT_BYTES
 
 
+def _do_nothing() -> None:
+    pass
+
+
 class Driver:
     """``deliver`` from any task; ``run`` in one, until ``stop``, a ``Halt`` or an error.
 
@@ -108,6 +127,9 @@ class Driver:
     told, in the stepping task, which records have been given to the disk and which have got there. ``after_steps`` is
     called when a turn is over. ``mark`` is told of each ``Mark`` with the event that brought it about, and of a vote
     when it leaves; ``dial`` is to call somebody.
+
+    With a ``poller`` the driver reads the sockets itself: their readers call ``take``. ``flush`` is called with the
+    number of a session when the frames that ``send`` has queued for it are to be written.
     """
 
     def __init__(
@@ -126,6 +148,8 @@ class Driver:
         dial: Callable[[Dial], None] = lambda dial: None,
         after_steps: Callable[[], None] = lambda: None,
         workers: int = _WORKERS,
+        poller: Poller | None = None,
+        flush: Callable[[int], None] = lambda session: None,
     ) -> None:
         self._peer = peer
         # A peer that somebody has written for an earlier release has the earlier name only.
@@ -141,18 +165,22 @@ class Driver:
         self._mark = mark
         self._dial = dial
         self._after_steps = after_steps
+        self._given_poller = poller
+        self._flush = flush
         self._inbox: deque[Event] = deque()
         self._inbox_bytes = 0
         self._is_full = False
         """Somebody waits to deliver."""
-        self._wake = trio.Event()
+        self._wake: Callable[[], None] = _do_nothing
         self._room = trio.Event()
         self._timer_ms: int | None = None
+        self._began_s = self._began_cpu_s = 0.0
+        """When the turn began, in elapsed time and in processor time."""
+        self._unwritten: dict[int, None] = {}
+        """Sessions with queued frames, in the order of their first frames."""
         self._waiting = _Group()
         self._running: _Group | None = None
-        self._to_store = trio.Event()
-        self._hurry = trio.Event()
-        self._commit_done = trio.Event()
+        """The group that the disk's thread is committing."""
         self._workers = trio.CapacityLimiter(workers)
         self._halt: Halt | None = None
         self._is_stopping = False
@@ -165,12 +193,18 @@ class Driver:
             self._is_full = True
             await self._room.wait()
         self._put(events)
+        self._wake()
+
+    def take(self, events: Sequence[Received]) -> None:
+        """Queue the frames of one read of the poller."""
+        for event in events:
+            self._inbox_bytes += _EVENT_BYTES + len(event.payload)
+        self._inbox += events
 
     def _put(self, events: Sequence[Event]) -> None:
         for event in events:
             self._inbox_bytes += _EVENT_BYTES + (len(event.payload) if isinstance(event, Received) else 0)
             self._inbox.append(event)
-        self._wake.set()
 
     def _put_first(self, event: Event) -> None:
         self._inbox_bytes += _EVENT_BYTES
@@ -178,74 +212,126 @@ class Driver:
 
     def recheck_timer(self) -> None:
         """Compare the timer with the clock again at the next checkpoint. An idle node would sleep through a jump."""
-        self._wake.set()
+        self._wake()
 
     def stop(self) -> None:
         """Step no more; ``run`` returns when everything that was asked for is stored."""
         self._is_stopping = True
-        self._wake.set()
+        self._wake()
 
     async def run(self) -> None:
         """NodeStopped after a Halt, with its code; whatever ``step``, ``commit`` or a job raises, in a group."""
-        async with trio.open_nursery() as nursery:
-            self._nursery = nursery
-            nursery.start_soon(self._store)
-            self._put_first(Started())
-            while self._is_going_on:
-                await self._go_on_until_timer()
-                while self._waiting.size_bytes > _UNSTORED_LIMIT_BYTES:
-                    await self._commit_done.wait()
-            self._hurry.set()
-            while self._waiting.records or self._running is not None:
-                await self._commit_done.wait()
-            nursery.cancel_scope.cancel()
+        given = self._given_poller
+        with closing(Poller()) if given is None else nullcontext(given) as self._poller, Disk() as self._disk:
+            self._wake = self._poller.wake
+            try:
+                async with trio.open_nursery() as self._nursery:
+                    await self._drive()
+                    self._nursery.cancel_scope.cancel()
+            finally:
+                self._wake = _do_nothing  # The poller's descriptors are about to be closed.
+                with trio.CancelScope(shield=True):  # A commit is never abandoned.
+                    await self._wait_for_thread()
         if self._halt is not None:
             raise NodeStopped(self._halt.sentence, code=self._halt.code)
 
-    @property
-    def _is_going_on(self) -> bool:
-        return not self._is_stopping and self._halt is None
+    async def _drive(self) -> None:
+        self._put_first(Started())
+        while not self._is_stopping and self._halt is None:
+            await self._turn_until_deadline()
+            if self._waiting.size_bytes > _UNSTORED_LIMIT_BYTES:
+                await self._wait_for_thread()
+                self._finish_commit()
+                self._begin_commit()
+        while self._running is not None or self._waiting.records:
+            await self._wait_for_thread()
+            self._finish_commit()
+            self._begin_commit()
+        self._write()
 
-    async def _go_on_until_timer(self) -> None:
-        """Turn after turn, until the timer is due, too much is not stored yet, or this is the end.
+    async def _turn_until_deadline(self) -> None:
+        """Take turns until the deadline passes, too many records wait for the disk, or the driver stops.
 
-        The timer is the deadline of one scope for many turns: to enter and leave one each time costs more than to move
-        it.
+        One cancel scope serves many turns. The timer and the deadline of lazy records move later in nearly every view,
+        so the scope follows them only when its own deadline has come near: a busy node rarely moves it and does not
+        wake for it, and a node that falls idle wakes once too early.
         """
+        armed_s = inf
         with trio.CancelScope() as scope:
-            while True:
+            while not self._is_stopping:
                 self._turn()
-                self._after_steps()
-                if not self._is_going_on or self._waiting.size_bytes > _UNSTORED_LIMIT_BYTES:
+                now_s = trio.current_time()
+                self._end_turn(now_s)
+                if self._halt is not None or self._waiting.size_bytes > _UNSTORED_LIMIT_BYTES:
                     return
-                deadline_s = inf
+                due_s = self._waiting.due_s if self._running is None else inf
                 if self._timer_ms is not None:  # Looked at anew each time: the clock may have been set.
-                    deadline_s = trio.current_time() + (self._timer_ms - self._clock.exact_ms()) / 1_000
-                if abs(deadline_s - scope.deadline) > _ABOUT_S:
-                    scope.deadline = deadline_s
+                    due_s = min(due_s, now_s + (self._timer_ms - self._clock.exact_ms()) / 1_000)
+                if due_s < armed_s - _ABOUT_S or armed_s - now_s < min(due_s - now_s, _LAZY_S) / 2:
+                    scope.deadline = armed_s = due_s
                 if self._inbox:
-                    await trio.lowlevel.checkpoint()  # The sockets get their turn.
+                    await trio.lowlevel.checkpoint()
                 else:
-                    self._wake = trio.Event()
-                    await self._wake.wait()
+                    await self._poller.wait()
+
+    # --- a turn -----------------------------------------------------------------------------------------------------
 
     def _turn(self) -> None:
-        """Step through what is queued, for as long as a turn takes."""
-        inbox, until_s = self._inbox, perf_counter() + _TURN_S
-        if self._timer_ms is not None and self._clock.exact_ms() >= self._timer_ms:
+        """Step through everything that has arrived and all that follows from it, unless that takes too long."""
+        inbox = self._inbox
+        self._began_s, self._began_cpu_s = perf_counter(), thread_time()
+        self._read()
+        now_ms = self._clock.now_ms()
+        if self._timer_ms is not None and now_ms >= self._timer_ms:
             self._timer_ms = None
             self._put_first(TimerFired())
-        while inbox and self._is_going_on and perf_counter() < until_s:
-            now_ms = self._clock.now_ms()
-            while inbox and perf_counter() < until_s:
-                event = inbox.popleft()
-                self._inbox_bytes -= _EVENT_BYTES + (len(event.payload) if isinstance(event, Received) else 0)
-                self.steps += 1
-                self._obey(self._peer.step(event, now_ms, more=True), event)
-                self._saw(event)
-                if self._halt is not None:
-                    return
+        if not inbox:
+            return
+        has_time = self._step_inbox(now_ms)
+        while has_time and self._read():
+            has_time = self._step_inbox(self._clock.now_ms()) and not self._is_long()
+        while self._halt is None:
             self._obey(self._look_around(self._clock.now_ms()), _LATER)
+            if not (inbox and has_time) or self._halt is not None:
+                return
+            has_time = self._step_inbox(self._clock.now_ms())
+
+    def _read(self) -> bool:
+        """Read the ready sockets if the inbox has room, and accept a finished commit. False if nothing was ready."""
+        was_ready = self._inbox_bytes <= _INBOX_LIMIT_BYTES and self._poller.poll()
+        if self._disk.thread.is_done:
+            self._finish_commit()
+        return was_ready
+
+    def _step_inbox(self, now_ms: int) -> bool:
+        """Step the peer through the queued events. False if the turn has to end."""
+        inbox = self._inbox
+        while inbox:
+            event = inbox.popleft()
+            self._inbox_bytes -= _EVENT_BYTES + (len(event.payload) if isinstance(event, Received) else 0)
+            self.steps += 1
+            if effects := self._peer.step(event, now_ms, more=True):
+                self._obey(effects, event)
+            self._saw(event)
+            if self._halt is not None or self._is_long():
+                return False
+        return True
+
+    def _is_long(self) -> bool:
+        """Time spent waiting for a processor does not count: it would split the turns of a crowded machine."""
+        elapsed_s = perf_counter() - self._began_s
+        return elapsed_s >= _TURN_S and (elapsed_s >= _MAX_TURN_S or thread_time() - self._began_cpu_s >= _TURN_S)
+
+    def _end_turn(self, now_s: float) -> None:
+        """Write the sessions, commit if that is due, and let waiting tasks deliver."""
+        waiting, running = self._waiting, self._running
+        if self._unwritten:
+            self._write(running.sessions if running is not None and running.is_urgent else waiting.sessions)
+        if waiting.records:
+            waiting.due_s = min(waiting.due_s, now_s + _LAZY_S)
+            if running is None and (waiting.is_urgent or waiting.size_bytes >= _HURRY_BYTES or now_s >= waiting.due_s):
+                self._begin_commit()
+        self._after_steps()
         if self._is_full and self._inbox_bytes <= _INBOX_LIMIT_BYTES:
             self._is_full = False
             self._room.set()
@@ -253,80 +339,102 @@ class Driver:
 
     def _obey(self, effects: Sequence[Effect], event: Event) -> None:
         for effect in effects:
-            match effect:
-                case Send() | Disconnect():
+            if type(effect) is Send:
+                self._leave(effect)
+            elif type(effect) is Persist:
+                self._persist(effect.records)
+            elif type(effect) is SetTimer:
+                self._timer_ms = effect.at_ms
+            elif type(effect) is Compute:
+                self._compute(effect)
+            elif type(effect) is Mark:
+                if effect.stage is Stage.VOTED:
                     self._leave(effect)
-                case Persist(records):
-                    self._persist(records)
-                case Compute():
-                    self._compute(effect)
-                case Dial():
-                    self._dial(effect)
-                case SetTimer(at_ms):
-                    self._timer_ms = at_ms
-                case Log(level, name, fields):
-                    self._log(level, name, fields)
-                case Mark():
-                    if effect.stage is Stage.VOTED:
-                        self._leave(effect)
-                    else:
-                        self._mark(effect, event)
-                case Halt(code, sentence):
-                    self._log("critical", "halt", (("code", code), ("sentence", sentence)))
-                    self._halt = effect
-                    return
-                case _:
-                    raise AssertionError(f"nobody obeys {effect!r}")
+                else:
+                    self._mark(effect, event)
+            elif type(effect) is Log:
+                self._log(effect.level, effect.event, effect.fields)
+            elif type(effect) is Disconnect:
+                self._leave(effect)
+            elif type(effect) is Dial:
+                self._dial(effect)
+            elif type(effect) is Halt:
+                self._log("critical", "halt", (("code", effect.code), ("sentence", effect.sentence)))
+                self._halt = effect
+                return
+            else:
+                raise AssertionError(f"nobody obeys {effect!r}")
+
+    # --- sending ----------------------------------------------------------------------------------------------------
+
+    def _leave(self, effect: Send | Disconnect | Mark) -> None:
+        group = self._waiting if self._waiting.is_urgent else self._running
+        if group is None or not group.is_urgent:
+            self._release(effect)
+            return
+        group.effects.append(effect)
+        if type(effect) is Send:
+            group.sessions.add(effect.session)
+
+    def _release(self, effect: Send | Disconnect | Mark) -> None:
+        if type(effect) is Send:
+            self._send(effect)
+            self._unwritten[effect.session] = None
+        elif type(effect) is Disconnect:
+            self._disconnect(effect)
+        elif type(effect) is Mark:
+            self._mark(effect, _LATER)
+
+    def _write(self, held: Set[int] = frozenset()) -> None:
+        """Write the sessions with queued frames, except those that get more after the next commit."""
+        unwritten, self._unwritten = self._unwritten, {}
+        for session in unwritten:
+            if session in held:
+                self._unwritten[session] = None
+            else:
+                self._flush(session)
 
     # --- the disk ---------------------------------------------------------------------------------------------------
 
     def _persist(self, records: Sequence[Record]) -> None:
         if records:
             self._handed_over(records)
-            self._waiting.records.extend(records)
-            self._waiting.size_bytes += sum(map(_size_bytes, records))
-            self._to_store.set()
-            if must_be_durable(records):
-                self._waiting.is_urgent = True
-                self._hurry.set()
+            waiting = self._waiting
+            waiting.records += records
+            waiting.size_bytes += sum(map(_size_bytes, records))
+            waiting.is_urgent = waiting.is_urgent or must_be_durable(records)
 
-    def _leave(self, effect: Send | Disconnect | Mark) -> None:
-        if self._waiting.is_urgent:
-            self._waiting.effects.append(effect)
-        elif self._running is not None and self._running.is_urgent:
-            self._running.effects.append(effect)
+    def _begin_commit(self) -> None:
+        """Commit the waiting records inline, or hand them to the thread, which must be free."""
+        group = self._waiting
+        if not group.records:
+            return
+        self._waiting = _Group()
+        commit = partial(self._commit, group.records)
+        if self._disk.commit_inline(commit, group.size_bytes):
+            self._release_group(group)
         else:
+            self._disk.thread.start(commit, self._poller.wake)
+            self._running = group
+
+    async def _wait_for_thread(self) -> None:
+        while self._running is not None and not self._disk.thread.is_done:
+            await self._poller.wait_for_wake()
+
+    def _finish_commit(self) -> None:
+        """Accept the commit that the thread has ended, if there is one, and raise its error."""
+        group, self._running = self._running, None
+        if group is not None:
+            self._disk.thread.finish()
+            self._release_group(group)
+
+    def _release_group(self, group: _Group) -> None:
+        self._stored(group.records)
+        self.commits += 1
+        for effect in group.effects:
             self._release(effect)
-
-    def _release(self, effect: Send | Disconnect | Mark) -> None:
-        if type(effect) is Send:
-            self._send(effect)
-        elif type(effect) is Disconnect:
-            self._disconnect(effect)
-        elif type(effect) is Mark:
-            self._mark(effect, _LATER)
-
-    async def _store(self) -> None:
-        with Disk() as disk:
-            await self._store_in(disk)
-
-    async def _store_in(self, disk: Disk) -> None:
-        while True:
-            await self._to_store.wait()
-            if not self._waiting.is_urgent and self._waiting.size_bytes < _HURRY_BYTES:
-                with trio.move_on_after(LAZY_MS / 1_000):
-                    await self._hurry.wait()
-            self._to_store, self._hurry = trio.Event(), trio.Event()
-            group = self._running = self._waiting
-            self._waiting = _Group()
-            await disk.run(partial(self._commit, group.records), group.size_bytes)
-            self._stored(group.records)
-            self._running = None
-            self.commits += 1
-            for effect in group.effects:
-                self._release(effect)
-            self._commit_done.set()
-            self._commit_done = trio.Event()
+        if group.effects:
+            self._write()
 
     # --- heavy work -------------------------------------------------------------------------------------------------
 
@@ -339,3 +447,4 @@ class Driver:
     async def _work(self, job: Compute) -> None:
         result: Any = await trio.to_thread.run_sync(job.run, limiter=self._workers)
         self._put([Computed(job.job, result)])
+        self._wake()

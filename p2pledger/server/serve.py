@@ -7,7 +7,7 @@ how it ended. ``_opened`` has the start and the end of all but the sockets, and 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -21,6 +21,7 @@ from p2pledger.network.handshake import LocalEnd
 from p2pledger.network.peer import Peer
 from p2pledger.network.transport import Sessions
 from p2pledger.network.transport.opening import LogLine
+from p2pledger.network.transport.poller import Poller
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -90,7 +91,8 @@ async def serve(
         clock = Clock() if unix_time is None else Clock(unix_time)
         async with _opened(with_contacts(config), journal, clock, make_peer) as node:
             # From here on the contacts change, and the attendant says whom to call.
-            await replace(node, config=config).run(task_status)
+            with closing(Poller()) as poller:
+                await replace(node, config=config).run(poller, task_status)
     except BaseExceptionGroup as group:
         # Exactly one reason is an answer; anything else is a bug, and its traceback is kept.
         error = _only_reason(group)
@@ -143,7 +145,7 @@ class _Node:
     """Where the node finds others by itself."""
     tracer: Tracer | None
 
-    async def run(self, task_status: trio.TaskStatus[RunningServer]) -> None:
+    async def run(self, poller: Poller, task_status: trio.TaskStatus[RunningServer]) -> None:
         """Listens, and steps the peer until somebody stops it or it has to stop; then hangs up."""
         journal, genesis, peer, tracer = self.journal, self.genesis, self.peer, self.tracer
         readiness, ready = Readiness(genesis, self.keypair.public_key, self._is_alone, self.config.degree), trio.Event()
@@ -167,6 +169,9 @@ class _Node:
 
         def send(effect: Send) -> None:
             sessions.send(effect.session, effect.payload, bulk=effect.bulk)
+
+        def flush(session: int) -> None:
+            sessions.flush(session)
 
         def disconnect(effect: Disconnect) -> None:
             sessions.end(effect.session, effect.code, effect.sentence)
@@ -200,6 +205,8 @@ class _Node:
             dial=dial,
             after_steps=after_steps,
             workers=self.config.workers,
+            poller=poller,
+            flush=flush,
         )
         sessions = Sessions(
             LocalEnd(genesis.hash, self.keypair, VALIDATOR if self._may_produce else OBSERVER, self.config.name),
@@ -211,6 +218,7 @@ class _Node:
             queue_limit_bytes=self.config.session_queue_bytes,
             max_sessions=self.config.max_sessions,
         )
+        sessions.poll_with(poller, driver.take)
         if self.shaper.is_needed:
             sessions.shape(self.shaper.link_of)
             sessions.shun(self.shaper.cut_off)

@@ -2,7 +2,7 @@
 
 A way there and back costs about 40 us of processor time instead of 90 (docs/internals/decisions.md, "How records reach
 the disk"), and the thread is woken at once. Like there a job is never abandoned: whoever is cancelled waits for its
-end.
+end. A caller with a cheaper way to be woken than Trio's uses ``start`` and ``finish`` instead of ``run``.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import queue
 import threading
 from collections.abc import Callable
+from functools import partial
 from types import TracebackType
 
 import trio
@@ -21,11 +22,12 @@ class JobThread:
     """Made inside Trio, left by ``with``; the thread ends with it. One job at a time."""
 
     def __init__(self, name: str) -> None:
-        self._jobs: queue.SimpleQueue[Callable[[], object] | None] = queue.SimpleQueue()
+        self._jobs: queue.SimpleQueue[tuple[Callable[[], object], Callable[[], object]] | None] = queue.SimpleQueue()
         self._token = trio.lowlevel.current_trio_token()
-        self._done = trio.Event()
         self._error: BaseException | None = None
         self._is_busy = False
+        self.is_done = False
+        """The job has ended, and ``finish`` has not been called yet."""
         # A daemon, as Trio's own are: a process that is told to die does not wait for a disk that hangs.
         self._thread = threading.Thread(target=self._work, name=name, daemon=True)
         self._thread.start()
@@ -41,23 +43,35 @@ class JobThread:
 
     async def run(self, job: Callable[[], object]) -> None:
         """Do a job in the thread, and raise what it raises. A checkpoint."""
-        assert not self._is_busy, "one job at a time"
         await trio.lowlevel.checkpoint_if_cancelled()
-        self._done, self._is_busy = trio.Event(), True
-        self._jobs.put(job)
+        done = trio.Event()
+        self.start(job, partial(self._token.run_sync_soon, done.set))
         with trio.CancelScope(shield=True):
-            await self._done.wait()
-        self._is_busy = False
+            await done.wait()
+        self.finish()
+
+    def start(self, job: Callable[[], object], notify: Callable[[], object]) -> None:
+        """Begin a job. The thread calls ``notify`` once ``is_done`` is set."""
+        assert not self._is_busy, "one job at a time"
+        self._is_busy = True
+        self._jobs.put((job, notify))
+
+    def finish(self) -> None:
+        """Accept the end of a job, and raise its error if it had one."""
+        assert self.is_done, "the job is still running"
+        self._is_busy = self.is_done = False
         error, self._error = self._error, None
         if error is not None:
             raise error
 
     def _work(self) -> None:
-        while (job := self._jobs.get()) is not None:
+        while (order := self._jobs.get()) is not None:
+            job, notify = order
             try:
                 job()
             except BaseException as error:
                 self._error = error
             # What the job holds goes before anybody is told that it is done.
-            del job
-            self._token.run_sync_soon(self._done.set)
+            del job, order
+            self.is_done = True
+            notify()

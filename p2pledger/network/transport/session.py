@@ -1,7 +1,8 @@
 """One session: a finished handshake, a queue of frames, one task that reads and one that writes. Nothing is locked.
 
 * The reader takes what the socket has, up to 64 KiB at a time, and hands over all frames of one read at once. While
-  its receiver does not take them it reads nothing more, so TCP slows the peer down.
+  its receiver does not take them it reads nothing more, so TCP slows the peer down. With ``run_polled`` the owner of a
+  ``Poller`` does this reading for all its sessions, and no task of the session wakes for a frame.
 * ``send`` never waits: it puts a frame into the queue. What has gathered there is joined into one write, since a
   write costs about the same whatever its size. The queue holds at most 16 MiB. *Bulk* frames (batches) find it full a
   quarter earlier, are dropped, and counted: whoever needs them asks again. The last quarter is for all others; if even
@@ -24,6 +25,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from math import inf
 from typing import Final
 
@@ -36,6 +38,7 @@ from p2pledger.network.frames import HEADER_BYTES, FrameReader, frame
 from p2pledger.network.shaping import TURN_BYTES, Link
 from p2pledger.network.transport import tls
 from p2pledger.network.transport.liveness import LOOK_EVERY_S, silent_ms
+from p2pledger.network.transport.poller import Poller
 from p2pledger.network.transport.tls import GONE, TlsStream
 from p2pledger.primitives.errors import PeerFault
 
@@ -50,6 +53,7 @@ _WRITE_BYTES: Final = 262_144
 _EARLY_US: Final = 500
 """How much too early a frame may arrive over a modelled link. Sleeping ends up to a millisecond late: so it is on time
 on average."""
+_HUNG_UP: Final = "the other end closed the session"
 
 
 @dataclass(slots=True)
@@ -119,6 +123,10 @@ class Session:
         """Where the times of arrivals come from, for whoever traces."""
         self.begun_us: list[int] = []
         """When the first bytes of each payload came that is now being delivered; empty without a clock."""
+        self._first_us = 0
+        """When the first bytes of the incomplete frame came."""
+        self._poller: Poller | None = None
+        """Set while a poller watches the socket."""
         self.identity = identity
         self.address = address
         self.counters = Counters()
@@ -162,6 +170,7 @@ class Session:
         if self.ending is None:
             self.ending = Ending(code, sentence)
             self._reading.cancel()
+            self._leave_poller()
             self._writing.deadline = min(self._writing.deadline, trio.current_time() + CLOSE_TIMEOUT_S)
             self._wake()
             self._is_shorter()
@@ -175,12 +184,20 @@ class Session:
 
     async def run(self, deliver: Callable[[list[bytes]], Awaitable[None]]) -> Ending:
         """Move frames until the session ends; says why it ended. ``deliver`` gets the payloads of each read."""
+        return await self._run(partial(self._read, deliver))
+
+    async def run_polled(self, poller: Poller, take: Callable[[list[bytes]], None]) -> Ending:
+        """Like ``run``, but the socket is read by ``poller.poll``, which passes the payloads to ``take``."""
+        return await self._run(partial(self._read_by_poller, poller, take))
+
+    async def _run(self, read: Callable[[], Awaitable[None]]) -> Ending:
+        self._first_us = 0 if self.clock_us is None else self.clock_us()
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._write)
                 nursery.start_soon(self._watch)
                 with self._reading:
-                    await self._read(deliver)
+                    await read()
                 self._watching.cancel()
             if not self._writing.cancel_called:  # Else nobody is there, or nobody who reads.
                 await self._stream.close_politely(CLOSE_TIMEOUT_S)
@@ -191,40 +208,77 @@ class Session:
 
     def close(self) -> None:
         """Close the connection of a session that was never run, at once. ``run`` itself leaves nothing to close."""
+        self._leave_poller()
         self._stream.close()
 
     async def _read(self, deliver: Callable[[list[bytes]], Awaitable[None]]) -> None:
-        stream, reader, counters, clock_us = self._stream, self._reader, self.counters, self.clock_us
-        first_us = came_us = clock_us() if clock_us is not None else 0
         try:
             data = b""  # The first frames may have come in the last read of the handshake.
             while True:
-                if payloads := reader.payloads(data):
-                    counters.frames_in += len(payloads)
-                    counters.bytes_in += HEADER_BYTES * len(payloads) + sum(map(len, payloads))
-                    if clock_us is not None:
-                        # The first may have begun with an earlier read; what is left in the reader began with this one.
-                        self.begun_us = [first_us, *(came_us for _ in payloads[1:])]
-                        first_us = came_us
+                if payloads := self._split(data):
                     await deliver(payloads)
-                data = await stream.receive_some()
+                data = await self._stream.receive_some()
                 if not data:
-                    self._hung_up("the other end closed the session")
+                    self._hung_up(_HUNG_UP)
                     return
-                if clock_us is not None:
-                    came_us = clock_us()
-                    if not reader.buffered_bytes:
-                        first_us = came_us
         except PeerFault as fault:
             self.end(fault.code, str(fault))
         except GONE as error:
             self._hung_up(reason_of(error))
 
+    async def _read_by_poller(self, poller: Poller, take: Callable[[list[bytes]], None]) -> None:
+        stream = self._stream
+
+        def read() -> None:
+            try:
+                if payloads := self._split(stream.receive_now()):
+                    take(payloads)
+                if stream.has_ended():
+                    self._hung_up(_HUNG_UP)
+            except PeerFault as fault:
+                self.end(fault.code, str(fault))
+            except GONE as error:
+                self._hung_up(reason_of(error))
+
+        if self.ending is not None:
+            return
+        poller.watch(stream.socket.fileno(), read)
+        self._poller = poller
+        try:
+            read()  # The first frames may have come in the last read of the handshake.
+            poller.wake()
+            await trio.sleep_forever()
+        finally:
+            self._leave_poller()
+
+    def _leave_poller(self) -> None:
+        if self._poller is not None:
+            self._poller.forget(self._stream.socket.fileno())
+            self._poller = None
+
+    def _split(self, data: bytes) -> list[bytes]:
+        """Return the payloads of the frames that these bytes complete, and count and time them."""
+        came_us = 0
+        if self.clock_us is not None:
+            came_us = self.clock_us()
+            if not self._reader.buffered_bytes:
+                self._first_us = came_us
+        payloads = self._reader.payloads(data)
+        if payloads:
+            self.counters.frames_in += len(payloads)
+            self.counters.bytes_in += HEADER_BYTES * len(payloads) + sum(map(len, payloads))
+            if self.clock_us is not None:
+                # The first may have begun with an earlier read; what is left in the reader began with this one.
+                self.begun_us = [self._first_us, *(came_us for _ in payloads[1:])]
+                self._first_us = came_us
+        return payloads
+
     async def _watch(self) -> None:
         """End the session when the machine at the other end is gone."""
         with self._watching:
             while True:
-                await trio.sleep(LOOK_EVERY_S)
+                # All sessions of a process look at the same moments, which costs one wake-up.
+                await trio.sleep_until((trio.current_time() // LOOK_EVERY_S + 1) * LOOK_EVERY_S)
                 if silence_ms := silent_ms(self._stream.socket):
                     self._hung_up(f"the other machine has answered nothing for {silence_ms // 1_000} s")
 

@@ -11,6 +11,9 @@ What is sent to many is written by one task: the first frame that comes into an 
 task that sends has come to its end, and then writes for each such session, without waiting, what the socket takes, up
 to one write. A session's own writer is woken only for what is left then: to wait for a socket that is full, for the
 rest of a long queue, for a link. So a turn that speaks to every peer costs one change of tasks, not one for each.
+
+A node saves that task and the readers too (``poll_with``): its driver reads all sockets through one ``Poller``, and
+calls ``flush`` for each session that it has sent to.
 """
 
 from __future__ import annotations
@@ -18,7 +21,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from itertools import count
 from typing import Final
 
@@ -38,7 +40,8 @@ from p2pledger.network.effects import (
 from p2pledger.network.handshake import Admission, LocalEnd
 from p2pledger.network.shaping import Link
 from p2pledger.network.transport.opening import Address, CannotConnect, LogLine, connect, open_session
-from p2pledger.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Counters, Session
+from p2pledger.network.transport.poller import Poller
+from p2pledger.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Counters, Ending, Session
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = ["MAX_HANDSHAKES", "MAX_SESSIONS", "LinkOf", "Sessions"]
@@ -107,6 +110,7 @@ class Sessions:
         self._listeners: list[trio.SocketListener] = []
         self._handshakes = trio.Semaphore(MAX_HANDSHAKES)
         self._nursery: trio.Nursery | None = None
+        self._polled: tuple[Poller, Callable[[Sequence[Received]], None]] | None = None
         self._with_work: list[Session] = []
         self._asleep = trio.lowlevel.ParkingLot()
         self._one_ended = trio.Event()
@@ -125,6 +129,13 @@ class Sessions:
         for session in self._sessions.values():
             total.add(session.counters)
         return total
+
+    def poll_with(self, poller: Poller, take: Callable[[Sequence[Received]], None]) -> None:
+        """Leave reading and writing to the owner of a poller. Call it before ``run``.
+
+        Frames then go to ``take`` instead of ``deliver``, and queued frames wait for ``flush``.
+        """
+        self._polled = poller, take
 
     async def listen(self, host: str, port: int) -> int:
         """Bind and say the port; 0 takes a free one. InvalidInput ``cannot_listen``. Nobody is answered before run."""
@@ -195,6 +206,12 @@ class Sessions:
                 self._log("warning", "frames_dropped", (*fields, ("dropped_bytes", session.counters.dropped_bytes)))
         return is_queued
 
+    def flush(self, number: int) -> None:
+        """Write the queued frames of a session, as far as its socket takes them now; its writer sends the rest."""
+        session = self._sessions.get(number)
+        if session is not None:
+            session.write_at_once()
+
     def end(self, number: int, code: str, sentence: str) -> None:
         """End a session; nothing happens if it is no more."""
         session = self._sessions.get(number)
@@ -229,6 +246,8 @@ class Sessions:
             self._nursery.cancel_scope.cancel()
 
     def _has_work(self, session: Session) -> None:
+        if self._polled is not None:
+            return
         if not self._with_work:
             self._asleep.unpark_all()
         self._with_work.append(session)
@@ -364,7 +383,7 @@ class Sessions:
                 host, _, port = session.address.rpartition(":")
                 numbers = (host, int(port)) if port.isdecimal() else ("", 0)
                 await self._deliver([SessionOpened(number, session.identity, not is_server, *numbers, called)])
-                ending = await session.run(partial(self._receive, number))
+                ending = await self._run_session(number, session)
             finally:
                 session.close()
                 del self._sessions[number]
@@ -381,11 +400,16 @@ class Sessions:
         finally:
             self._taken.difference_update(held)
 
-    async def _receive(self, number: int, payloads: list[bytes]) -> None:
-        if self._clock_us is None:
-            await self._deliver([Received(number, payload) for payload in payloads])
-            return
-        begun_us, now_us = self._sessions[number].begun_us, self._clock_us()
-        await self._deliver(
-            [TimedReceived(number, payload, begun, now_us) for payload, begun in zip(payloads, begun_us, strict=True)]
-        )
+    async def _run_session(self, number: int, session: Session) -> Ending:
+        clock_us = self._clock_us
+
+        def events_of(payloads: list[bytes]) -> Sequence[Received]:
+            if clock_us is None:
+                return [Received(number, payload) for payload in payloads]
+            now_us, begun = clock_us(), zip(payloads, session.begun_us, strict=True)
+            return [TimedReceived(number, payload, begun_us, now_us) for payload, begun_us in begun]
+
+        if self._polled is None:
+            return await session.run(lambda payloads: self._deliver(events_of(payloads)))
+        poller, take = self._polled
+        return await session.run_polled(poller, lambda payloads: take(events_of(payloads)))

@@ -21,8 +21,8 @@ given to ``write`` stay in ``_plain`` and ``_rest`` when the wait for the socket
 else does.
 
 **Nobody is starved.** ``receive_some`` waits for the socket before every read, also where it could be read at once, so
-whoever sends without end gets one read of 64 KiB in each round of Trio's loop, as everybody else. ``write`` does not
-wait at all: who calls it in a loop has to let others run.
+whoever sends without end gets one read of 64 KiB in each round of Trio's loop, as everybody else. ``write`` and
+``receive_now`` never wait: a task that calls them in a loop has to let others run.
 
 **The end.** Whoever hangs up says so (TLS ``close_notify``) after everything else. Where the other end did not, that is
 no error: frames carry their length, so it hides nothing.
@@ -172,9 +172,7 @@ class TlsStream:
     async def receive_some(self) -> bytes:
         """What one read of the socket gives, deciphered; empty when the other end has hung up."""
         while True:
-            if self._fault is not None:
-                raise trio.BrokenResourceError from self._fault
-            if self._has_ended:
+            if self.has_ended():
                 return b""
             if self._incoming.pending:  # It came together with the end of the handshake.
                 await trio.lowlevel.checkpoint()
@@ -185,6 +183,28 @@ class TlsStream:
                 continue
             if data := self._decipher():
                 return data
+
+    def receive_now(self) -> bytes:
+        """Read the socket once, without waiting, and return the plaintext of the complete records, which may be none.
+
+        Call ``has_ended`` afterwards: the socket need not become readable again to report the end.
+        """
+        try:
+            if data := self._socket.recv(_READ_BYTES):
+                self._incoming.write(data)
+            else:
+                self._has_ended = True
+        except BlockingIOError:
+            pass  # Records may have come together with the end of the handshake.
+        except OSError as error:
+            raise self._translated(error) from error
+        return self._decipher()
+
+    def has_ended(self) -> bool:
+        """Whether the other end has hung up. BrokenResourceError if a record was invalid."""
+        if self._fault is not None:
+            raise trio.BrokenResourceError from self._fault
+        return self._has_ended
 
     async def _receive(self) -> bytes:
         """Wait for ciphertext and take it; empty when no more will come."""
