@@ -42,10 +42,10 @@ class Host(Protocol):
         """Whether there are not sessions with all nodes, so that the others are reached through the neighbours."""
         ...
 
-    def send(self, session: PeerSession, message: Message) -> None: ...
+    def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None: ...
 
-    def send_all(self, message: Message) -> None:
-        """To all nodes with which there are sessions."""
+    def send_all(self, message: Message, *, bulk: bool = False, but: bytes = b"") -> None:
+        """To all nodes with which there are sessions, except the one with the key ``but``."""
         ...
 
     def spread(self, message: Message) -> None:

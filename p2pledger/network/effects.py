@@ -10,6 +10,7 @@ into one durable group.
 
 from __future__ import annotations
 
+from dataclasses import field
 from typing import Any
 
 from p2pledger.node.effects import Compute, Effect, Halt, Log, Mark, Persist, Stage
@@ -56,6 +57,8 @@ class Identity:
     node_key: bytes
     role: int
     name: str
+    wire_version: int = field(default=1, compare=False)
+    """The newest version of the protocol that both ends speak."""
 
 
 # --- events ---------------------------------------------------------------------------------------------------------

@@ -48,7 +48,7 @@ __all__ = [
     "hello_message",
 ]
 
-WIRE_VERSIONS: Final = (1,)
+WIRE_VERSIONS: Final = (2, 1)
 """What this program speaks, the best first."""
 _MAX_WIRE_VERSIONS: Final = 32
 _MAX_NAME_BYTES: Final = 64
@@ -220,7 +220,7 @@ class Handshake:
                 raise PeerFault("the first frame is not hello", code="malformed")
             self.claimed = message
             version = self._check(message)
-            self._proved = Identity(message.node_key, message.role, message.name)
+            self._proved = Identity(message.node_key, message.role, message.name, version)
             return Accept(version).encode()
         match message:
             case Refuse(code, sentence):

@@ -55,6 +55,7 @@ from p2pledger.network.heaviest import HeaviestTalk
 from p2pledger.network.peer_scores import LIMIT_POINTS, Conduct
 from p2pledger.network.queries import FAILED, HEAVY, NodeStatus, answer, heavy_answer, or_failed, reader_of
 from p2pledger.network.relay import HEARTBEAT_MS, Relay
+from p2pledger.network.routes import Routes
 from p2pledger.network.session import PeerSession
 from p2pledger.network.voting import VotingTalk
 from p2pledger.node.archive import Archive, Recovery
@@ -81,6 +82,7 @@ from p2pledger.primitives.chain.messages import (
     MAX_MESSAGE_BYTES,
     Addresses,
     Answer,
+    BatchForLeader,
     BatchMessage,
     BlockMessage,
     CertificateMessage,
@@ -118,7 +120,7 @@ __all__ = ["Peer"]
 _TOLD_PER_MESSAGE: Final = 4_096
 """Most transactions of which a client is told in one message."""
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
-_FOR_THE_NODE: Final = (VoteMessage, BatchMessage, Submit, Query)
+_FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, Submit, Query)
 """Messages that change nothing here, but perhaps in the node, which knows that itself."""
 _SPREAD: Final = (BatchMessage, ProposalMessage, VoteMessage, CertificateMessage)
 """Messages that are relayed where not every two nodes have a session. Announced blocks spread by themselves."""
@@ -148,12 +150,14 @@ class Peer:
         traces: bool = False,
         degree: int = 0,
         discovery: Discovery | None = None,
+        collects: bool | None = None,
     ) -> None:
         """NodeStopped if the stored chain cannot be replayed. ``quorum`` and ``faults`` are for tests only.
 
         ``degree``: to how many neighbours things are pushed that all others relay; 0: everybody is connected with
         everybody. ``discovery``: finds whom to call; without it the shell knows. ``traces``: mark what
-        happens to batches and blocks (``tracing.py``).
+        happens to batches and blocks (``tracing.py``). ``collects``: whether votes go to a collector; None: by the
+        distance and number of the validators (``routes.py``).
         """
         self.name = name
         self.genesis = genesis
@@ -184,7 +188,8 @@ class Peer:
         self._asking: set[int] = set()
         self.has_news = False
         """Something has happened since it looked around that may have to do with more than the node."""
-        self._talk: Talk = VotingTalk(self, faults) if genesis.engine == "simplex" else HeaviestTalk(self)
+        self._routes = Routes(self, collects=collects) if genesis.engine == "simplex" else None
+        self._talk: Talk = HeaviestTalk(self) if self._routes is None else VotingTalk(self, faults, self._routes)
         self._gaps = Gaps(self, self._talk)
 
     # --- what the shell reads -------------------------------------------------------------------------------------
@@ -366,6 +371,8 @@ class Peer:
         for held in node.pool.open.values():
             if held.columns.maker == node.keypair.public_key:
                 self.send(session, BatchMessage(held.data), bulk=True)
+        if self._routes is not None:
+            self._routes.opened(session)
 
     @property
     def is_relaying(self) -> bool:
@@ -401,10 +408,9 @@ class Peer:
     def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None:
         self._out.append(Send(session.number, message.encode(), bulk))
 
-    def send_all(self, message: Message, *, bulk: bool = False) -> None:
+    def send_all(self, message: Message, *, bulk: bool = False, but: bytes = b"") -> None:
         payload = message.encode()
-        for session in self.nodes.values():
-            self._out.append(Send(session.number, payload, bulk))
+        self._out += [Send(session.number, payload, bulk) for key, session in self.nodes.items() if key != but]
 
     def spread(self, message: Message, *, bulk: bool = False) -> None:
         """To all nodes of the network, whether there are sessions with them or not.
@@ -561,10 +567,12 @@ class Peer:
     def _from_node(self, session: PeerSession, message: Message, sender: bytes) -> None:
         node, now_ms = self.node, self.now_ms
         match message:
-            case BatchMessage(data):
+            case BatchMessage(data) | BatchForLeader(data):
                 digest = likely_digest(data)
                 if digest is not None:
                     self._mark_arrival(digest, data)
+                    if self._routes is not None and isinstance(message, BatchForLeader):
+                        self._routes.expect(digest)
                 wanted = digest is not None and self._batches.got(digest)
                 self.has_news |= wanted
                 self.obey(node.receive_batch(data, sender, wanted=wanted, now_ms=now_ms))
@@ -638,8 +646,11 @@ class Peer:
             match effect:
                 case Persist() | Compute() | Log() | Halt() | Mark():
                     self._out.append(effect)
-                case StreamBatch(_, data):
-                    self.spread(BatchMessage(data), bulk=True)
+                case StreamBatch(digest, data, is_new):
+                    if is_new and self._routes is not None and self._routes.takes(digest, len(data)):
+                        self.has_news = True
+                    else:
+                        self.spread(BatchMessage(data), bulk=True)
                 case WantBatches(digests, hints):
                     self._batches.want(digests, hints)
                 case Admitted(client, request, codes, retry_after_ms):

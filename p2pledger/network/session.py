@@ -31,6 +31,9 @@ class PeerSession:
     """The oldest block that it keeps, as far as it has said."""
     questions: set[int] = field(default_factory=set)
     """The request numbers of queries that it has not answered yet."""
+    is_near: bool = False
+    """Whether it has answered a ping quickly (``routes.py``)."""
+    pings_left: int = 0
 
     @property
     def key(self) -> bytes:

@@ -20,6 +20,7 @@ from typing import Final
 from p2pledger.consensus import engine as consensus
 from p2pledger.network.block_exchange import Host, Talk
 from p2pledger.network.fetch import Fetcher
+from p2pledger.network.routes import Routes
 from p2pledger.network.session import PeerSession
 from p2pledger.network.sync import FAR_BEHIND, PIECE_BYTES, SYNC_BLOCKS, Sync, credible_height, require_linked
 from p2pledger.node.effects import Effect, Mark, Stage
@@ -28,6 +29,8 @@ from p2pledger.primitives.chain.messages import (
     CertificateMessage,
     Chain,
     Message,
+    Ping,
+    Pong,
     ProposalMessage,
     VoteMessage,
     WantBlocks,
@@ -49,8 +52,9 @@ class VotingTalk(Talk):
 
     is_lenient = False
 
-    def __init__(self, host: Host, faults: Faults) -> None:
+    def __init__(self, host: Host, faults: Faults, routes: Routes | None = None) -> None:
         self._host = host
+        self._routes = routes or Routes(host)
         self._node = host.node
         self._faults = faults
         self._blocks = Fetcher()
@@ -67,6 +71,7 @@ class VotingTalk(Talk):
             case ProposalMessage(block, vote):
                 proposal = consensus.Proposal(Block.decode(block), Vote.decode(vote))
                 self._node.out.mark(Stage.ARRIVED, proposal.block.id, len(block), is_block=True)
+                self._blocks.got(proposal.block.id)  # Its certificate may have overtaken it.
                 self._tell(consensus.ProposalArrived(sender, proposal))
             case CertificateMessage(data):
                 certificate = self._certificate(data)
@@ -79,6 +84,10 @@ class VotingTalk(Talk):
                 self._serve_chain(session, from_height, limit)
             case Chain(blocks, data):
                 self._receive_chain(session, blocks, data)
+            case Ping():
+                self._routes.pinged(session, message)
+            case Pong():
+                self._routes.ponged(session, message)
             case _:
                 raise PeerFault(f"a node may not send {type(message).__name__} here", code="wrong_role")
 
@@ -177,6 +186,7 @@ class VotingTalk(Talk):
 
     def ask(self) -> None:
         host, node = self._host, self._node
+        self._routes.look()
         if self._blocks:
             for request in self._blocks.requests(sorted(host.nodes), host.now_ms):
                 host.send(host.nodes[request.peer], WantBlocks(request.items))
@@ -187,6 +197,7 @@ class VotingTalk(Talk):
             host.send(asked[0], WantChain(asked[1], SYNC_BLOCKS))
 
     def timers_ms(self) -> Iterator[int | None]:
+        yield self._routes.due_ms
         if self._blocks:
             yield self._blocks.next_due_ms
         if self._sync.is_waiting and not self._node.has_unexecuted_finals:
@@ -196,6 +207,7 @@ class VotingTalk(Talk):
     def lost(self, key: bytes) -> None:
         self._blocks.lost(key)
         self._sync.forget(key)
+        self._routes.lost()
 
     @property
     def given_up(self) -> int:
@@ -207,6 +219,8 @@ class VotingTalk(Talk):
         host = self._host
         match effect:
             case consensus.Broadcast(message):
+                if isinstance(message, consensus.Proposal):
+                    self._routes.forward(message.block)
                 host.spread(_wire(message))
                 if self._node.out.traces:
                     self._mark_vote(message)
@@ -215,6 +229,8 @@ class VotingTalk(Talk):
                     host.send(host.nodes[to], _wire(message))
                 elif host.is_relaying:
                     host.spread(_wire(message))
+                if self._node.out.traces:
+                    self._mark_vote(message)
             case consensus.WantBlock(block_id, signers):
                 # Far behind, the chain comes in pieces from below; fetching it one by one from above is no help.
                 if self.believed_height() - self._node.final_height <= FAR_BEHIND:

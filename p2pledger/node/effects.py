@@ -112,10 +112,11 @@ class Halt(Effect):
 
 @dataclass(frozen=True, slots=True)
 class StreamBatch(Effect):
-    """An own batch, to all validators at once. It may be dropped: whoever needs it asks."""
+    """A batch for all validators. It may be dropped: whoever needs it asks. ``is_new``: this node has just made it."""
 
     digest: bytes
     data: bytes
+    is_new: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -297,7 +297,7 @@ class Intake:
         columns = core.scan_batch(data, self._network_id, limits_of(self._parameters))
         held = HeldBatch(data, columns, self._out.now_ms, self._home.final_height, segments)
         self._out.mark(Stage.MADE, held.digest, len(data))
-        self._out.put(StreamBatch(held.digest, data))
+        self._out.put(StreamBatch(held.digest, data, is_new=True))
         self._hold(held)
         self._own_open.add(held.digest)
 

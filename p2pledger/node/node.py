@@ -179,6 +179,22 @@ class Node:
         return self._family.engine.view
 
     @property
+    def tip(self) -> Entry:
+        """The block on which the next one will stand."""
+        return self._family.tip
+
+    @property
+    def next_proposal(self) -> tuple[int, bytes | None, tuple[bytes, ...]]:
+        """See ``Simplex.next_proposal``. (Simplex only.)"""
+        assert isinstance(self._family, Voting)
+        return self._family.engine.next_proposal
+
+    def set_collectors(self, keys: frozenset[bytes], *, announces: bool) -> None:
+        """See ``Simplex.set_collectors``. (Simplex only.)"""
+        assert isinstance(self._family, Voting)
+        self._family.engine.set_collectors(keys, announces=announces)
+
+    @property
     def may_produce(self) -> bool:
         """Whether this node makes blocks when its engine asks for one. (Chain family: not before it was told to.)"""
         return self._family.may_produce

@@ -41,7 +41,7 @@ from p2pledger.sim.impostor import let_in
 from p2pledger.sim.links import DISTRIBUTIONS, Cut, Delay, Weather
 from p2pledger.sim.market import DIFFICULTY, Market, Order
 from p2pledger.sim.random_streams import stream
-from p2pledger.sim.scenario import Fault, Scenario, twin_of
+from p2pledger.sim.scenario import ROUTINGS, Fault, Scenario, twin_of
 from p2pledger.sim.timekeeper import Timekeeper
 from p2pledger.sim.trace import Trace
 from p2pledger.sim.world import Machine, PeerLike, World
@@ -127,6 +127,7 @@ class Run:
                     disk=Disk(forgets_votes=scenario.forgets_votes),
                     sync_us=scenario.sync_us,
                     turn_us=scenario.turn_us,
+                    wire_version=1 if scenario.routing_of(name) == "wire version 1" else 2,
                 )
             )
         self.machines = list(self.world.machines.values())
@@ -189,6 +190,7 @@ class Run:
             quorum=self.scenario.quorum,
             faults=self.scenario.planted,
             traces=self._traces,
+            collects=ROUTINGS[self.scenario.routing_of(name)],
         )
         kind = self._villains.get(name)
         if kind is None:

@@ -42,6 +42,8 @@ FAULTS: Final = (
     "late",
     "leave",
 )
+ROUTINGS: Final = {"by distance": None, "collected": True, "all-to-all": False, "wire version 1": None}
+"""Where a node sends its votes, and the argument ``collects`` of its peer."""
 _SIZES: Final = (4, 4, 4, 4, 4, 4, 5, 7, 3, 1)
 _LATENCIES_US: Final = (200, 200, 2_000, 10_000, 40_000)
 _SKEWS_MS: Final = (0, 0, 0, 150, 700)
@@ -127,6 +129,12 @@ class Scenario:
     """A planted fault (``p2pledger.sim.disk``)."""
     business: bool = False
     """The network has the newest rules, and days of market business (``p2pledger.sim.business``) beside the orders."""
+    routing: tuple[str, ...] = ()
+    """For each node, one of ``ROUTINGS``; none: all nodes are "by distance"."""
+
+    def routing_of(self, name: str) -> str:
+        """Return where a node sends its votes."""
+        return self.routing[self.names.index(name) % len(self.routing)] if self.routing else "by distance"
 
     @property
     def healed_us(self) -> int:
@@ -204,6 +212,8 @@ class Scenario:
             faults = [fault for fault in faults if fault.kind not in ("wipe", "leave", "late")]
             faults += _occasions(scenario, planted.occasion if planted is not None else "split", chance)
         scenario = replace(scenario, faults=tuple(sorted(faults, key=lambda fault: (fault.begin_us, fault.kind))))
+        if engine == "simplex":
+            scenario = replace(scenario, routing=_routing(validators, stream(seed, "routing")))
         if beyond and engine in ("pow", "pos"):
             scenario = replace(scenario, depth=_SHALLOW)
         if planted is None:
@@ -222,6 +232,12 @@ class Scenario:
             planted=planted.faults,
             sends_early=planted.sends_early,
         )
+
+
+def _routing(validators: int, chance: random.Random) -> tuple[str, ...]:
+    """Half of the networks collect votes, a quarter does not, and in the rest each node has its own way."""
+    kinds = chance.choice((["collected"], ["collected"], ["all-to-all"], list(ROUTINGS)))
+    return tuple(chance.choice(kinds) for _ in range(validators))
 
 
 def _bound_s(engine: str, *, beyond: bool, is_planted: bool) -> int:

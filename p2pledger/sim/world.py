@@ -23,7 +23,7 @@ import random
 import traceback
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from typing import Any, Protocol
 
@@ -51,6 +51,7 @@ from p2pledger.network.effects import (
     Started,
     TimerFired,
 )
+from p2pledger.network.handshake import WIRE_VERSIONS
 from p2pledger.network.tracing import Moment, Timelines
 from p2pledger.network.tracing import Trace as Moments
 from p2pledger.node.archive import Archive, Recovery
@@ -227,6 +228,8 @@ class World:
         self.after(3 * self.weather.latency(client.name, machine.name), establish)
 
     def _open(self, one: Place, one_identity: Identity, other: Place, other_identity: Identity) -> Connection | None:
+        version = min(one_identity.wire_version, other_identity.wire_version)
+        one_identity, other_identity = (replace(each, wire_version=version) for each in (one_identity, other_identity))
         for place, stranger in ((one, other_identity), (other, one_identity)):
             if isinstance(place, Machine):
                 refusal = place.refusal_of(stranger)
@@ -410,6 +413,8 @@ class Machine:
     """Sessions of which the running peer was told."""
     _timer_ms: int | None = None
     """When the timer is to fire, by its own clock."""
+    wire_version: int = WIRE_VERSIONS[0]
+    """The newest version of the protocol that it speaks."""
 
     def __post_init__(self) -> None:
         self._chance = stream(self.world.seed, "machine", self.name)
@@ -421,7 +426,7 @@ class Machine:
 
     @property
     def identity(self) -> Identity:
-        return Identity(self.keypair.public_key, VALIDATOR, self.alias or self.name)
+        return Identity(self.keypair.public_key, VALIDATOR, self.alias or self.name, self.wire_version)
 
     @property
     def now_ms(self) -> int:

@@ -59,6 +59,8 @@ __all__ = ["Simplex"]
 _RESENT_FINALISE_VOTES: Final = 4
 _ANSWERED_CERTIFICATES: Final = 64
 _ASKED_VIEWS: Final = 64
+_COLLECTED_IN: Final = {VoteKind.NOTARISE: 1, VoteKind.FINALISE: 2}
+"""[D] The leader of the view so many later collects the votes of a kind. Votes to nullify always go to everybody."""
 
 
 class Simplex(Engine):
@@ -145,6 +147,8 @@ class Simplex(Engine):
         """The view and the time at which certificates were last asked for."""
         self._blocks_asked: set[bytes] = set()
         self._helped_ms: dict[bytes, int] = {}
+        self._collectors: frozenset[bytes] = frozenset()
+        self._announces = False
 
         self._recover(recovered)
 
@@ -200,6 +204,21 @@ class Simplex(Engine):
             silent, self._pace = self._pace.silent, Pace(*self._timeouts_ms)
             self._pace.silent = silent
 
+    def set_collectors(self, keys: frozenset[bytes], *, announces: bool) -> None:
+        """[D] Name the validators to which votes may go instead of to everybody; none by default.
+
+        ``announces``: other validators may send their votes here, so this one passes on what it collects at once.
+        """
+        self._collectors, self._announces = keys, announces
+
+    @property
+    def next_proposal(self) -> tuple[int, bytes | None, tuple[bytes, ...]]:
+        """The first view without a proposal, its leader if that is a collector, and the batches proposed before it."""
+        held = self._rounds.get(self._view)
+        if held is None or held.proposal is None:
+            return self._view, self._collector(self._view), ()
+        return self._view + 1, self._collector(self._view + 1), held.proposal.block.digests
+
     def succeed(self, validators: Validators, last_height: int | None) -> Simplex:
         """The engine of the next epoch, not started yet. It knows what this one kept for it.
 
@@ -223,6 +242,7 @@ class Simplex(Engine):
             faults=self._faults,
         )
         successor._node_has_work = self._node_has_work
+        successor.set_collectors(self._collectors, announces=self._announces)
         successor._waiting = self._early.take()
         return successor
 
@@ -235,7 +255,7 @@ class Simplex(Engine):
             self._resend()
         if self._previous is not None:
             # Those who were in the old epoch to the end have it themselves.
-            self._unshared.append((now_ms + self._pace.share_ms, self._previous))
+            self._share_later(self._previous)
         waiting, self._waiting = self._waiting, []
         for event in waiting:
             self._take(event)
@@ -598,9 +618,12 @@ class Simplex(Engine):
         known = self._rounds.get(view)
         if known is not None:
             self._out.extend(known.tally.learn(certificate))
+        if self._announces and kind in _COLLECTED_IN:
+            if self._validators.leader(view + _COLLECTED_IN[kind]) == self._signer:
+                self._out.append(Broadcast(certificate))
         if kind is VoteKind.FINALISE:
             # [P5] All before it is superseded. Back to the base timeout.
-            self._unshared.append((self._now_ms + self._pace.share_ms, certificate))
+            self._share_later(certificate)
             self._final_certificate = certificate
             self._rounds.supersede(view)
             self._pace.finalised()
@@ -613,7 +636,7 @@ class Simplex(Engine):
             if view >= self._view and kind is VoteKind.NULLIFY:
                 self._out.append(Broadcast(certificate))
             if kind is VoteKind.NOTARISE:
-                self._unshared.append((self._now_ms + self._pace.share_ms, certificate))
+                self._share_later(certificate)
                 self._unlinked[view] = certificate
                 self._to_finalise.append(view)
                 self._rounds.top_notarised = max(self._rounds.top_notarised, view)
@@ -631,12 +654,16 @@ class Simplex(Engine):
         for old in [old for old in self._unlinked if old <= view]:
             del self._unlinked[old]
 
-    def _share(self) -> None:
-        """[D] Passes certificates on that nothing newer has made needless in the meantime.
+    def _share_later(self, certificate: Certificate) -> None:
+        """[D] The paper passes every certificate on at once, but nearly always all validators have it already.
 
-        The paper passes every one on at once. But everybody sees the votes themselves, so nearly always everybody has
-        the same certificate already; who has not is helped a moment later, and the messages of a view are halved.
+        With collectors the delay must outlast a slow view, or each view would take n * n messages again.
         """
+        delay_ms = self._pace.interval_ms if self._collectors else self._pace.share_ms
+        self._unshared.append((self._now_ms + delay_ms, certificate))
+
+    def _share(self) -> None:
+        """[D] Pass on the certificates that are due and still the newest."""
         due = [certificate for at_ms, certificate in self._unshared if at_ms <= self._now_ms]
         self._unshared = [entry for entry in self._unshared if entry[0] > self._now_ms]
         self._out.extend(Broadcast(certificate) for certificate in due if certificate in self.newest_certificates())
@@ -699,7 +726,7 @@ class Simplex(Engine):
                 continue
             if VoteKind.FINALISE not in held.own and VoteKind.NULLIFY not in held.own:
                 block = held.certificates[VoteKind.NOTARISE].block
-                self._out.append(Broadcast(self._sign(held, VoteKind.FINALISE, view, block)))
+                self._cast(self._sign(held, VoteKind.FINALISE, view, block))
                 self._count(view, VoteKind.FINALISE, block)
         return True
 
@@ -760,10 +787,20 @@ class Simplex(Engine):
         if held.verdict is None:
             return False
         self._store(block)
-        vote = self._sign(held, VoteKind.NOTARISE, self._view, block.id)
-        self._out.append(Broadcast(vote))
+        self._cast(self._sign(held, VoteKind.NOTARISE, self._view, block.id))
         self._count(self._view, VoteKind.NOTARISE, block.id)
         return True
+
+    def _cast(self, vote: Vote) -> None:
+        """[D] Send a vote to its collector, or to everybody. If no certificate follows, ``_resend`` broadcasts it."""
+        collector = self._collector(vote.view + _COLLECTED_IN[vote.kind])
+        self._out.append(Broadcast(vote) if collector is None else Send(collector, vote))
+
+    def _collector(self, view: int) -> bytes | None:
+        """Return the key of a view's leader, unless it cannot collect or is taken for dead."""
+        leader = self._validators.leader(view)
+        key = self._validators.members[leader].key
+        return key if key in self._collectors and leader not in self._pace.silent else None
 
     # --- parents ----------------------------------------------------------------------------------------------------
 
@@ -854,17 +891,19 @@ class Simplex(Engine):
         """[D] Own votes that nobody has acknowledged by a certificate, and the newest certificates.
 
         With the vote for a proposal goes the proposal, whoever made it: a leader that showed it to few, on purpose or
-        not, neither stops the others nor leaves those few waiting for them.
+        not, neither stops the others nor leaves those few waiting for them. After collected votes the first resend
+        has only the votes: they are all that a collector can keep back, and the network may just be slow.
         """
         if self._signer is None:
             if self._has_work():
                 self._want_certificates(self._view, self._view)
             return
         held = self._rounds.get(self._view)
+        only_votes = bool(self._collectors) and self._resends == 1
         if held is not None:
             notarise = held.own.get(VoteKind.NOTARISE)
             if notarise is not None:
-                if held.proposal is not None:
+                if held.proposal is not None and (not only_votes or held.proposal.vote == notarise):
                     self._out.append(Broadcast(held.proposal))
                 if held.proposal is None or held.proposal.vote != notarise:
                     self._out.append(Broadcast(notarise))
@@ -875,7 +914,8 @@ class Simplex(Engine):
                 self._out.append(Broadcast(held.own[VoteKind.NULLIFY]))
         finalise = self._rounds.own_votes(VoteKind.FINALISE)
         self._out.extend(Broadcast(vote) for vote in finalise[-_RESENT_FINALISE_VOTES:])
-        self._out.extend(Broadcast(certificate) for certificate in self.newest_certificates())
+        if not only_votes:
+            self._out.extend(Broadcast(certificate) for certificate in self.newest_certificates())
 
     def _hear(self, sender: bytes) -> None:
         """[D] A validator that says anything is not dead: its views get the normal timeout again."""

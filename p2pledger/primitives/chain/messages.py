@@ -239,6 +239,30 @@ class Branch(Message):
     blocks: Annotated[tuple[bytes, ...], within(0, _MAX_BLOCKS)]
 
 
+@dataclass(frozen=True, slots=True)
+class BatchForLeader(Message):
+    """A small signed batch that only the receiver gets, and forwards if it proposes it. (Wire version 2.)"""
+
+    type: ClassVar[int] = 24
+    data: Annotated[bytes, within(0, MAX_SMALL_PAYLOAD_BYTES)]
+
+
+@dataclass(frozen=True, slots=True)
+class Ping(Message):
+    """Measures a round trip; answered by a Pong with the same time. (Wire version 2.)"""
+
+    type: ClassVar[int] = 25
+    sent_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Pong(Message):
+    """The answer to a Ping. (Wire version 2.)"""
+
+    type: ClassVar[int] = 26
+    sent_ms: int
+
+
 # --- relaying -------------------------------------------------------------------------------------------------------
 
 
@@ -442,6 +466,9 @@ _MESSAGES: Final[dict[int, type[Message]]] = {
         MissingBatches,
         WantBranch,
         Branch,
+        BatchForLeader,
+        Ping,
+        Pong,
         Payload,
         PayloadHead,
         Piece,

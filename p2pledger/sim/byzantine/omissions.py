@@ -9,6 +9,7 @@ from typing import Final
 from p2pledger.network.effects import Effect, Received, Send
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (
+    BatchForLeader,
     BatchMessage,
     BlockMessage,
     Branch,
@@ -35,7 +36,7 @@ class Silent(Villain):
 class Withholder(Villain):
     """Votes and proposes, but keeps its data to itself and answers no question for any."""
 
-    _KEPT: Final = (BatchMessage, Chain, Branch)
+    _KEPT: Final = (BatchMessage, BatchForLeader, Chain, Branch)
 
     def answer(self, send: Send) -> Iterable[Effect]:
         message = decode_message(send.payload)
