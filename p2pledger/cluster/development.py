@@ -4,7 +4,7 @@ Everything is short here, so that a person can watch it: half a second between b
 blocks, and finality some blocks deep. A network over real distances would wait longer.
 
     engine     a block every       final
-    simplex    some 30 ms          at once, by the certificate of a quorum
+    simplex    5 ms or more        at once, by the certificate of a quorum
     poa, dpos  500 ms              when more than two thirds have built on it: after some two to four blocks
     pow        500 ms on average   12 blocks deep
     pos        400 ms on average   12 blocks deep; one slot of 100 ms in four is won
@@ -24,7 +24,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import NEW_BLOCK_INTERVAL_MS, Parameters
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, account_of_key
@@ -83,7 +83,9 @@ def development_parameters(
 ) -> Parameters:
     """``difficulty``: the hashes that the first blocks of proof of work take."""
     parameters = Parameters()
-    if engine != "simplex":
+    if engine == "simplex":
+        parameters = replace(parameters, block_interval_ms=NEW_BLOCK_INTERVAL_MS)
+    else:
         parameters = replace(
             parameters,
             slot_ms=_POS_SLOT_MS if engine == "pos" else _BLOCK_MS,

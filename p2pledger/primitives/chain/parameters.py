@@ -21,6 +21,8 @@ BATCH_OVERHEAD_BYTES: Final = 160
 MAY_BE_ZERO: Final = frozenset({"least_fee", "block_reward", "halving_blocks"})
 MOST_BLOCK_BATCHES: Final = 1_900
 """A block of more digests cannot be decoded (``blocks.py``)."""
+NEW_BLOCK_INTERVAL_MS: Final = 5
+"""``block_interval_ms`` of newly founded Simplex networks. A view seldom takes less, so the load sets the pace."""
 
 _MOST_EPOCH_SLOTS: Final = 16_384
 _BOUNDS: Final = (
