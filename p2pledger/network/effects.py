@@ -158,11 +158,14 @@ class Send(Effect):
 
     ``bulk`` frames (batches) may be dropped, and counted, when the session's queue is full: whoever needs them asks
     again. All others are kept in order; a queue that overflows with them ends the session.
+
+    A frame that ``overtakes`` vouches for no vote and no finality, so it need not wait for a commit.
     """
 
     session: int
     payload: bytes
     bulk: bool = False
+    overtakes: bool = False
 
 
 @dataclass(frozen=True, slots=True)

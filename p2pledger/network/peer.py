@@ -53,7 +53,7 @@ from p2pledger.network.fetch import Fetcher
 from p2pledger.network.gaps import Gaps
 from p2pledger.network.heaviest import HeaviestTalk
 from p2pledger.network.peer_scores import LIMIT_POINTS, Conduct
-from p2pledger.network.queries import FAILED, HEAVY, NodeStatus, answer, heavy_answer, or_failed, reader_of
+from p2pledger.network.queries import CHECK, FAILED, HEAVY, NodeStatus, answer, heavy_answer, or_failed, reader_of
 from p2pledger.network.relay import HEARTBEAT_MS, Relay
 from p2pledger.network.routes import Routes
 from p2pledger.network.session import PeerSession
@@ -538,16 +538,17 @@ class Peer:
                 self._work_out_answer(session, message)
             case Query():
                 work = partial(answer, message, self.node, self.status(), session.key, session.identity.name)
-                self._answer(session, or_failed(message, work))
+                self._answer(session, or_failed(message, work), overtakes=message.kind == CHECK)
 
-    def _answer(self, session: PeerSession, reply: Answer) -> None:
+    def _answer(self, session: PeerSession, reply: Answer, *, overtakes: bool = False) -> None:
         if reply.code == FAILED:
             fields = (("name", session.identity.name), ("sentence", reply.result[0]))
             self._out.append(Log("error", "question_failed", fields))
-        if len(reply.encode()) > MAX_MESSAGE_BYTES:
+        payload = reply.encode()
+        if len(payload) > MAX_MESSAGE_BYTES:
             sentence = "the answer does not fit a message; ask for less at a time"
-            reply = Answer(reply.request, "too_large", (sentence,))
-        self.send(session, reply)
+            payload = Answer(reply.request, "too_large", (sentence,)).encode()
+        self._out.append(Send(session.number, payload, overtakes=overtakes))
 
     def _work_out_answer(self, session: PeerSession, query: Query) -> None:
         """A question over the whole state is answered in a ``Compute``, one at a time for each client."""
@@ -655,7 +656,9 @@ class Peer:
                     self._batches.want(digests, hints)
                 case Admitted(client, request, codes, retry_after_ms):
                     if client in self._sessions:
-                        self.send(self._sessions[client], Submitted(request, codes, retry_after_ms))
+                        # A refusal may rest on the final state, so it keeps its place.
+                        payload = Submitted(request, codes, retry_after_ms).encode()
+                        self._out.append(Send(client, payload, overtakes=not any(codes)))
                 case TellFinal(client, height, time_ms):
                     if client in self._sessions:
                         for part in _parts(effect):

@@ -5,6 +5,7 @@ The kinds, their arguments and their results are listed in docs/reference/protoc
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from traceback import walk_tb
@@ -80,6 +81,10 @@ HEAVY: Final = ("supply", "view", "transactions", "snapshot")
 """Questions whose answers may read the whole state, or a whole block."""
 FAILED: Final = "failed"
 """Code of what this program should have answered and could not."""
+CHECK: Final = "check"
+"""The kind of a call of pre-trade checks. Its answer is advice and no promise, so it waits for nothing."""
+_CHECK_START: Final = re.compile(rb"\x94\x21(?:[\x00-\x7f]|\xcc.|\xcd..|\xce.{4}|\xcf.{8})\xa5check", re.DOTALL)
+"""In MessagePack: an array of four, the type of ``Query``, a request number, and the kind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,6 +162,11 @@ class State(Protocol):
 class _NoAnswer(Exception):
     def __init__(self, code: str, sentence: str) -> None:
         self.code, self.sentence = code, sentence
+
+
+def is_check(payload: bytes) -> bool:
+    """Whether a frame begins like a call of pre-trade checks. The frame is neither decoded nor validated."""
+    return _CHECK_START.match(payload) is not None
 
 
 def or_failed(query: Query, work: Callable[[], Answer]) -> Answer:
@@ -565,7 +575,7 @@ _KINDS: Final[dict[str, tuple[int, Callable[[Node, Fields, Reader], answers.Repl
     "batch": (1, _batch),
     "lookup": (1, _lookup),
     "simulate": (1, _simulate),
-    "check": (4, _check),
+    CHECK: (4, _check),
     "row": (2, _row),
     "proofs": (1, _proofs),
     "index": (0, _index),

@@ -19,6 +19,10 @@ gather in the next group. What a send waits for:
 
 So no vote leaves before it is durable with all that came before it, and under load a commit carries many steps.
 
+Pre-trade checks are answered as soon as they are read, ahead of the other frames, and their
+answers overtake waiting sends (``Send.overtakes``). While they are being asked, all commits go to the thread, and the
+sockets are also read between the steps of a turn.
+
 No socket is read while more than 8 MiB of frames wait to be stepped, and no frame is stepped while more than 64 MiB of
 records wait to be stored: a slow disk slows the peers down, it does not fill the memory.
 """
@@ -49,11 +53,13 @@ from p2pledger.network.effects import (
     Persist,
     Received,
     Send,
+    SessionOpened,
     SetTimer,
     Stage,
     Started,
     TimerFired,
 )
+from p2pledger.network.queries import is_check
 from p2pledger.network.transport.poller import Poller
 from p2pledger.primitives.chain.records import LAZY_MS, Record, must_be_durable
 from p2pledger.primitives.errors import NodeStopped
@@ -83,6 +89,12 @@ _TURN_S: Final = 0.005
 """Processor time after which a turn ends, so that its votes leave and other tasks run."""
 _MAX_TURN_S: Final = 0.1
 """Elapsed time after which a turn ends, however little of it was processor time."""
+_CHECKING_S: Final = 5.0
+"""Time after a pre-trade check for which more are expected."""
+_READ_EVERY_S: Final = 0.0005
+"""Time between two reads within a turn, while checks are expected."""
+_MAX_CHECKS_AHEAD: Final = 8
+"""Most calls of checks that one read lets go first. The others queue, so that a flood cannot starve consensus."""
 
 
 class Steps(Protocol):
@@ -176,6 +188,13 @@ class Driver:
         self._timer_ms: int | None = None
         self._began_s = self._began_cpu_s = 0.0
         """When the turn began, in elapsed time and in processor time."""
+        self._checks: list[Received] = []
+        """Calls of pre-trade checks that go ahead of the inbox."""
+        self._checking_until_s = -inf
+        self._next_read_s = inf
+        """When to read again between two steps."""
+        self._unopened: set[int] = set()
+        """Sessions whose ``SessionOpened`` is still in the inbox: nothing of theirs may go ahead of it."""
         self._unwritten: dict[int, None] = {}
         """Sessions with queued frames, in the order of their first frames."""
         self._waiting = _Group()
@@ -193,13 +212,19 @@ class Driver:
             self._is_full = True
             await self._room.wait()
         self._put(events)
+        self._unopened.update(event.session for event in events if isinstance(event, SessionOpened))
         self._wake()
 
     def take(self, events: Sequence[Received]) -> None:
         """Queue the frames of one read of the poller."""
         for event in events:
+            if is_check(event.payload):
+                self._checking_until_s = perf_counter() + _CHECKING_S
+                if len(self._checks) < _MAX_CHECKS_AHEAD and event.session not in self._unopened:
+                    self._checks.append(event)
+                    continue
             self._inbox_bytes += _EVENT_BYTES + len(event.payload)
-        self._inbox += events
+            self._inbox.append(event)
 
     def _put(self, events: Sequence[Event]) -> None:
         for event in events:
@@ -278,14 +303,14 @@ class Driver:
 
     def _turn(self) -> None:
         """Step through everything that has arrived and all that follows from it, unless that takes too long."""
-        inbox = self._inbox
+        inbox, steps = self._inbox, self.steps
         self._began_s, self._began_cpu_s = perf_counter(), thread_time()
         self._read()
         now_ms = self._clock.now_ms()
         if self._timer_ms is not None and now_ms >= self._timer_ms:
             self._timer_ms = None
             self._put_first(TimerFired())
-        if not inbox:
+        if not inbox and self.steps == steps:
             return
         has_time = self._step_inbox(now_ms)
         while has_time and self._read():
@@ -297,25 +322,54 @@ class Driver:
             has_time = self._step_inbox(self._clock.now_ms())
 
     def _read(self) -> bool:
-        """Read the ready sockets if the inbox has room, and accept a finished commit. False if nothing was ready."""
+        """Read the ready sockets if the inbox has room, answer checks, and accept a finished commit.
+
+        False if no socket was ready.
+        """
         was_ready = self._inbox_bytes <= _INBOX_LIMIT_BYTES and self._poller.poll()
+        if self._checks:
+            self._answer_checks()
         if self._disk.thread.is_done:
             self._finish_commit()
+        self._next_read_s = perf_counter() + _READ_EVERY_S if self._expects_checks else inf
         return was_ready
+
+    @property
+    def _expects_checks(self) -> bool:
+        return self._began_s < self._checking_until_s
+
+    def _answer_checks(self) -> None:
+        checks, self._checks = self._checks, []
+        now_ms = self._clock.now_ms()
+        for event in checks:
+            self._step(event, now_ms)
+        for session in {event.session for event in checks}:
+            self._unwritten.pop(session, None)
+            self._flush(session)
 
     def _step_inbox(self, now_ms: int) -> bool:
         """Step the peer through the queued events. False if the turn has to end."""
         inbox = self._inbox
         while inbox:
+            if perf_counter() >= self._next_read_s:
+                self._read()
+                now_ms = self._clock.now_ms()
             event = inbox.popleft()
-            self._inbox_bytes -= _EVENT_BYTES + (len(event.payload) if isinstance(event, Received) else 0)
-            self.steps += 1
-            if effects := self._peer.step(event, now_ms, more=True):
-                self._obey(effects, event)
-            self._saw(event)
+            self._inbox_bytes -= _EVENT_BYTES
+            if isinstance(event, Received):
+                self._inbox_bytes -= len(event.payload)
+            elif isinstance(event, SessionOpened):
+                self._unopened.discard(event.session)
+            self._step(event, now_ms)
             if self._halt is not None or self._is_long():
                 return False
         return True
+
+    def _step(self, event: Event, now_ms: int) -> None:
+        self.steps += 1
+        if effects := self._peer.step(event, now_ms, more=True):
+            self._obey(effects, event)
+        self._saw(event)
 
     def _is_long(self) -> bool:
         """Time spent waiting for a processor does not count: it would split the turns of a crowded machine."""
@@ -340,7 +394,10 @@ class Driver:
     def _obey(self, effects: Sequence[Effect], event: Event) -> None:
         for effect in effects:
             if type(effect) is Send:
-                self._leave(effect)
+                if effect.overtakes:
+                    self._release(effect)
+                else:
+                    self._leave(effect)
             elif type(effect) is Persist:
                 self._persist(effect.records)
             elif type(effect) is SetTimer:
@@ -411,7 +468,7 @@ class Driver:
             return
         self._waiting = _Group()
         commit = partial(self._commit, group.records)
-        if self._disk.commit_inline(commit, group.size_bytes):
+        if not self._expects_checks and self._disk.commit_inline(commit, group.size_bytes):
             self._release_group(group)
         else:
             self._disk.thread.start(commit, self._poller.wake)

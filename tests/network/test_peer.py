@@ -7,13 +7,25 @@ import pytest
 from p2pledger import core
 from p2pledger.ledger.proofs import verify
 from p2pledger.ledger.tables import Holding, Table
-from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity, SessionClosed
+from p2pledger.network.effects import (
+    CLIENT,
+    OBSERVER,
+    VALIDATOR,
+    Compute,
+    Computed,
+    Identity,
+    Received,
+    Send,
+    SessionClosed,
+    TimerFired,
+)
 from p2pledger.node import mempool
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.messages import (
     BatchMessage,
     Chain,
     Progress,
+    Query,
     Settled,
     Status,
     Submit,
@@ -467,3 +479,22 @@ def test_the_rule_that_refuses_is_told_with_the_outcome_wherever_one_asks(networ
     network.run(500)
     [again] = [message for _, _, message in network.heard if isinstance(message, Settled)]
     assert again.rules == ((0, "expiry of the offer"),), "it is remembered with the receipt"
+
+
+def test_only_checks_and_kept_submissions_may_overtake_a_commit(network: SmallNetwork) -> None:
+    peer = network.peers[0]
+
+    def overtakes(message) -> list[bool]:
+        effects = peer.step(Received(CLIENT_SESSION, message.encode()), network.now_ms)
+        effects += peer.step(TimerFired(), network.now_ms)
+        for effect in effects:
+            if isinstance(effect, Compute):
+                effects += peer.step(Computed(effect.job, effect.run()), network.now_ms)
+        sends = [effect for effect in effects if isinstance(effect, Send)]
+        assert not any(send.overtakes for send in sends if send.session != CLIENT_SESSION)
+        return [send.overtakes for send in sends if send.session == CLIENT_SESSION]
+
+    assert overtakes(Query(1, "check", (bytes(32), b"", b"", b""))) == [True]
+    assert overtakes(Query(2, "block", (1,))) == [False]
+    assert overtakes(Submit(3, (b"malformed",))) == [False]
+    assert overtakes(Submit(4, (network.transfer(),))) == [True]

@@ -1,5 +1,6 @@
 """A driver that reads and writes real sessions itself: one commit and one write for a turn, and back-pressure."""
 
+import threading
 from contextlib import asynccontextmanager, closing
 
 import pytest
@@ -8,19 +9,24 @@ from trio.testing import wait_all_tasks_blocked
 
 from p2pledger.network.certificates import NodeCertificate
 from p2pledger.network.effects import (
+    CLIENT,
     Compute,
     Computed,
     Disconnect,
+    Identity,
     Persist,
     Received,
     Send,
     SessionClosed,
+    SessionOpened,
     SetTimer,
     TimedReceived,
     TimerFired,
 )
+from p2pledger.network.queries import is_check
 from p2pledger.network.transport import VALIDATOR, LocalEnd, Sessions
 from p2pledger.network.transport.poller import Poller
+from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord
 from p2pledger.server.clock import Clock
 from p2pledger.server.driver import Driver
@@ -177,3 +183,67 @@ async def test_a_postponed_timer_fires_at_its_last_time_and_lazy_records_at_thei
             mock_clock.jump(0.01)
             await wait_all_tasks_blocked()
         assert [now_ms - NOON_MS for event, now_ms in bench.peer.events if event == TimerFired()] == [400]
+
+
+# --- pre-trade checks -----------------------------------------------------------------------------------------------
+
+CHECK = Query(1, "check", ()).encode()
+ANSWERED = {CHECK: [Send(1, b"answer", overtakes=True)]}
+
+
+@pytest.mark.parametrize("number", [0, 10, 127, 128, 0x0A0A, 2**16, 2**32, 2**63])
+def test_a_check_is_recognised_whatever_its_request_number(number):
+    assert is_check(Query(number, "check", (b"",)).encode())
+    assert not is_check(Query(number, "head", ("check",)).encode())
+    assert not is_check(Query(number, "checks", ()).encode())
+
+
+async def test_a_check_is_answered_during_a_commit_and_settled_is_not():
+    disk = Disk(is_open=True)
+    effects = {**ANSWERED, b"warm": [Persist((A,))], b"vote": [Persist((B,)), Send(1, b"settled")]}
+    async with serving(effects, disk) as node:
+        client = await node.client()
+        while node.driver.commits < 70:  # Enough for commits to run inline.
+            client.send(b"warm")
+            await wait_all_tasks_blocked()
+        disk.permissions = threading.Semaphore(0)
+        client.send(CHECK)
+        client.send(b"vote")
+        await until(lambda: node.heard[1])
+        client.send(CHECK)
+        await until(lambda: len(node.heard[1]) == 2)
+        disk.permissions.release()
+        await until(lambda: len(node.heard[1]) == 3)
+        assert node.heard[1] == [[b"answer"], [b"answer"], [b"settled"]]
+
+
+async def test_eight_checks_of_a_read_go_first_and_the_rest_queue():
+    async with serving(dict(ANSWERED), Disk()) as node:
+        client = await node.client()
+        for payload in (b"vote", *[CHECK] * 10):
+            client.send(payload)
+        await until(lambda: len(node.events(Received)) == 11)
+        assert [event.payload for event in node.events(Received)] == [*[CHECK] * 8, b"vote", CHECK, CHECK]
+
+
+async def test_a_check_does_not_overtake_the_opening_of_its_session():
+    async with driving({}, Disk()) as bench:
+        opened = SessionOpened(1, Identity(bytes(32), CLIENT, "venue"))
+        await bench.driver.deliver([opened])
+        bench.driver.take([Received(1, CHECK)])
+        await wait_all_tasks_blocked()
+        assert [event for event, _ in bench.peer.events[1:]] == [opened, Received(1, CHECK)]
+
+
+async def test_a_check_that_arrives_during_a_turn_is_answered_between_its_steps(monkeypatch):
+    def take_a_millisecond():
+        monkeypatch.setattr("p2pledger.server.driver.perf_counter", lambda: 0.001)
+        client.send(CHECK)
+        client.write_at_once()
+
+    async with serving({**ANSWERED, b"slow": [Compute(1, take_a_millisecond, 100)], b"computed": []}, Disk()) as node:
+        client = await node.client()
+        for payload in (CHECK, b"slow", b"next"):
+            client.send(payload)
+        await until(lambda: len(node.events(Received)) == 4)
+        assert [event.payload for event in node.events(Received)] == [CHECK, b"slow", CHECK, b"next"]
