@@ -4,9 +4,9 @@ With collected votes a view takes O(n) messages, and a validator wakes up once f
 delays before a block is final. A node therefore collects when its peers are near, or when there are many validators.
 Each node decides alone; any mixture of decisions makes progress.
 
-A small batch takes the same way as the votes. Its maker sends it to the next leader, who sends it to everybody just
-before the proposal that names it. A batch that misses that proposal goes to the following leader. After three leaders,
-or half a view timeout with one, the maker streams it to everybody. Large batches are always streamed, so that they use
+A small batch takes the same way as the votes. Its maker sends it to the next two leaders, and the one who proposes it
+sends it to everybody just before the proposal. After five leaders, or half a view timeout without a new view, the maker
+streams it to everybody. Large batches are always streamed, so that they use
 the maker's uplink and not the leader's.
 
 Only peers of wire version 2 collect votes and forward batches. Nodes of version 1 send to everybody, and accept the
@@ -38,7 +38,9 @@ _PINGS: Final = 8
 """Pings in one probe. A busy node answers late, so the first quick answer decides."""
 _PROBE_VIEWS: Final = 64
 """Views between two probes of a peer that seemed to be far."""
-_MAX_LEADERS: Final = 3
+_LEADERS_AHEAD: Final = 2
+"""A leader waits for a quorum only, so whatever the slowest validators send to it misses its proposal."""
+_MAX_LEADERS: Final = 5
 _FORWARDED_BYTES: Final = 4 * 1_048_576
 """Bytes that a leader sends for one block if all validators use their whole allowance."""
 _MIN_ALLOWANCE_BYTES: Final = 1_024
@@ -47,12 +49,12 @@ _MAX_TO_FORWARD: Final = 4_096
 
 @dataclass(slots=True)
 class _OwnBatch:
-    """A batch that only leaders have been sent. ``due_ms`` is None while a proposal names it."""
+    """A batch that only leaders have been sent. ``view`` is that of the last one; it is streamed at ``due_ms``."""
 
     size_bytes: int
     view: int = -1
     leaders: int = 0
-    due_ms: int | None = None
+    due_ms: int = 0
 
 
 class Routes:
@@ -104,7 +106,7 @@ class Routes:
         if collects is None:
             collects = len(validators) >= MANY_VALIDATORS or all(session.is_near for session in seated)
         keys = {self._node.keypair.public_key, *(session.key for session in seated)} if collects and seated else ()
-        self._node.set_collectors(frozenset(keys), announces=bool(able))
+        self._node.simplex.set_collectors(frozenset(keys), announces=bool(able))
         allowance_bytes = max(_MIN_ALLOWANCE_BYTES, _FORWARDED_BYTES // len(validators) ** 2)
         self._allowance_bytes = min(allowance_bytes, MAX_SMALL_PAYLOAD_BYTES) if keys else 0
 
@@ -155,26 +157,27 @@ class Routes:
                 host.send_all(BatchMessage(held.data), bulk=True, but=held.columns.maker)
 
     def _send_own_batches(self) -> None:
-        host, node = self._host, self._node
-        view, leader, proposed = node.next_proposal
-        notarised = node.chain.ordered(node.tip)
+        node = self._node
+        proposed, notarised = node.simplex.proposed, node.chain.ordered(node.tip)
+        next_view = node.view + (proposed is not None)
         for digest, batch in list(self._own.items()):
             held = node.pool.open.get(digest)
-            if held is None or digest in notarised:
-                del self._own[digest]
-                self._to_forward.pop(digest, None)
-                continue
-            if digest in proposed:
-                batch.view, batch.due_ms = -1, None
-                continue
-            if batch.view != view and leader is not None and batch.leaders < _MAX_LEADERS:
-                batch.view, batch.due_ms = view, host.now_ms + node.parameters.view_timeout_ms // 2
-                batch.leaders += 1
-                if leader in host.nodes:
-                    host.send(host.nodes[leader], BatchForLeader(held.data), bulk=True)
-            if batch.view != view or leader is None or batch.due_ms is None or host.now_ms >= batch.due_ms:
-                del self._own[digest]
-                self._to_forward.pop(digest, None)
-                host.send_all(BatchMessage(held.data), bulk=True)
-            elif self.due_ms is None or batch.due_ms < self.due_ms:
-                self.due_ms = batch.due_ms
+            if held is not None and digest not in notarised:
+                if proposed is not None and digest in proposed.digests:
+                    continue
+                if self._send_to_leaders(batch, held.data, next_view):
+                    self.due_ms = min(self.due_ms or batch.due_ms, batch.due_ms)
+                    continue
+                self._host.send_all(BatchMessage(held.data), bulk=True)
+            del self._own[digest]
+            self._to_forward.pop(digest, None)
+
+    def _send_to_leaders(self, batch: _OwnBatch, data: bytes, next_view: int) -> bool:
+        """Send a batch to the coming leaders that do not have it. Return False if it has to be streamed instead."""
+        host, engine = self._host, self._node.simplex
+        for view in range(max(next_view, batch.view + 1), next_view + _LEADERS_AHEAD):
+            if (leader := engine.collector(view)) in host.nodes:
+                host.send(host.nodes[leader], BatchForLeader(data), bulk=True)
+            batch.view, batch.leaders = view, batch.leaders + 1
+            batch.due_ms = host.now_ms + self._node.parameters.view_timeout_ms // 2
+        return engine.collector(next_view) is not None and batch.leaders <= _MAX_LEADERS and host.now_ms < batch.due_ms

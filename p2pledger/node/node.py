@@ -29,6 +29,7 @@ from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.consensus import engine as consensus
+from p2pledger.consensus.simplex import Simplex
 from p2pledger.ledger.capacity import block_limits
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.market.holdings.due import next_due_ms
@@ -184,15 +185,10 @@ class Node:
         return self._family.tip
 
     @property
-    def next_proposal(self) -> tuple[int, bytes | None, tuple[bytes, ...]]:
-        """See ``Simplex.next_proposal``. (Simplex only.)"""
+    def simplex(self) -> Simplex:
+        """The engine of the present epoch, for routing votes. (Simplex only.)"""
         assert isinstance(self._family, Voting)
-        return self._family.engine.next_proposal
-
-    def set_collectors(self, keys: frozenset[bytes], *, announces: bool) -> None:
-        """See ``Simplex.set_collectors``. (Simplex only.)"""
-        assert isinstance(self._family, Voting)
-        self._family.engine.set_collectors(keys, announces=announces)
+        return self._family.engine
 
     @property
     def may_produce(self) -> bool:

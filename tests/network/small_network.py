@@ -64,7 +64,7 @@ from p2pledger.primitives.policies import Policy
 START_MS = 1_700_000_000_000
 SHARE, CASH = asset_id("DE0005140008@CSDC"), asset_id("CNY@BANK")
 CLIENT_KEY = Keypair.from_seed(b"c" * 32)
-NODE_KEYS = [Keypair.from_seed(bytes([number]) * 32) for number in range(1, 8)]
+NODE_KEYS = [Keypair.from_seed(bytes([number]) * 32) for number in range(1, 17)]
 MEMBERS = tuple(Member(name, Policy.of(CLIENT_KEY.public_key)) for name in ("CSDC", "BANK", "A", "B"))
 ACCOUNTS = {member.name: member.account for member in MEMBERS}
 CLIENT_SESSION = 100
@@ -182,6 +182,9 @@ class SmallNetwork:
     degree: int = 0
     """With one, sessions are only those of ``edges``, and things are relayed."""
     edges: frozenset[frozenset[int]] = frozenset()
+    wire_versions: dict[int, int] = field(default_factory=dict)
+    """By node; 1 if it is not named, so that its votes and batches go to everybody."""
+    delay_ms: int = 1
 
     def __post_init__(self) -> None:
         size = self.size
@@ -220,8 +223,12 @@ class SmallNetwork:
 
     def _connect(self, number: int) -> None:
         for other in self._neighbours(number):
-            self.step(number, SessionOpened(other, Identity(NODE_KEYS[other].public_key, VALIDATOR, f"v{other}")))
+            self._open(number, other)
         self.step(number, SessionOpened(CLIENT_SESSION, Identity(CLIENT_KEY.public_key, CLIENT, "client")))
+
+    def _open(self, number: int, other: int) -> None:
+        version = min(self.wire_versions.get(each, 1) for each in (number, other))
+        self.step(number, SessionOpened(other, Identity(NODE_KEYS[other].public_key, VALIDATOR, f"v{other}", version)))
 
     # --- what happens ---------------------------------------------------------------------------------------------
 
@@ -259,7 +266,7 @@ class SmallNetwork:
         if session >= CLIENT_SESSION:
             self.heard.append((self.now_ms, number, decode_message(payload)))
         elif frozenset((number, session)) not in self.cut:
-            self._at(self.now_ms + 1, session, Received(number, payload))
+            self._at(self.now_ms + self.delay_ms, session, Received(number, payload))
 
     def _at(self, at_ms: int, number: int, event: object) -> None:
         heapq.heappush(self._queue, (at_ms, next(self._order), number, event))
@@ -314,8 +321,7 @@ class SmallNetwork:
         self.step(number, Started())
         self._connect(number)
         for other in self._neighbours(number):
-            identity = Identity(NODE_KEYS[number].public_key, VALIDATOR, f"v{number}")
-            self.step(other, SessionOpened(number, identity))
+            self._open(other, number)
 
     def transaction(self, *operations: Operation, payer: str = "A", valid_for: int = 1_000) -> bytes:
         height = max(peer.final_height for peer in self.peers)

@@ -5,8 +5,10 @@ The theory, and what the marks [P1] to [P5] and [D] mean, stands at the top of t
 
 from __future__ import annotations
 
+from bisect import insort
 from collections import Counter
 from collections.abc import Sequence
+from operator import itemgetter
 from typing import Final
 
 from p2pledger.consensus.engine import (
@@ -211,13 +213,17 @@ class Simplex(Engine):
         """
         self._collectors, self._announces = keys, announces
 
+    def collector(self, view: int) -> bytes | None:
+        """Return the key of a view's leader, unless it cannot collect or is taken for dead."""
+        leader = self._validators.leader(view)
+        key = self._validators.members[leader].key
+        return key if key in self._collectors and leader not in self._pace.silent else None
+
     @property
-    def next_proposal(self) -> tuple[int, bytes | None, tuple[bytes, ...]]:
-        """The first view without a proposal, its leader if that is a collector, and the batches proposed before it."""
+    def proposed(self) -> Block | None:
+        """The block that was proposed in the current view."""
         held = self._rounds.get(self._view)
-        if held is None or held.proposal is None:
-            return self._view, self._collector(self._view), ()
-        return self._view + 1, self._collector(self._view + 1), held.proposal.block.digests
+        return None if held is None or held.proposal is None else held.proposal.block
 
     def succeed(self, validators: Validators, last_height: int | None) -> Simplex:
         """The engine of the next epoch, not started yet. It knows what this one kept for it.
@@ -255,7 +261,7 @@ class Simplex(Engine):
             self._resend()
         if self._previous is not None:
             # Those who were in the old epoch to the end have it themselves.
-            self._share_later(self._previous)
+            self._share_later(self._previous, is_collected=bool(self._collectors))
         waiting, self._waiting = self._waiting, []
         for event in waiting:
             self._take(event)
@@ -478,7 +484,7 @@ class Simplex(Engine):
         elif rival is not None:
             self._out.append(Contradiction(rival, certificate))
         else:
-            self._accept(certificate)
+            self._accept(certificate, sender)
 
     def _rival(self, certificate: Certificate) -> Certificate | None:
         """A certificate held here with which this one, if valid, proves that more than f validators are faulty."""
@@ -608,8 +614,8 @@ class Simplex(Engine):
         else:
             self._accept(certificate)
 
-    def _accept(self, certificate: Certificate) -> None:
-        """[P4] Keeps a valid certificate, passes it on, and goes where it leads."""
+    def _accept(self, certificate: Certificate, sender: bytes = b"") -> None:
+        """[P4] Keeps a valid certificate, passes it on, and goes where it leads. No ``sender``: counted here."""
         view, kind = certificate.view, certificate.kind
         self._moved_ms = self._now_ms
         self._records.append(
@@ -618,12 +624,14 @@ class Simplex(Engine):
         known = self._rounds.get(view)
         if known is not None:
             self._out.extend(known.tally.learn(certificate))
+        is_collected = sender in self._collectors
         if self._announces and kind in _COLLECTED_IN:
             if self._validators.leader(view + _COLLECTED_IN[kind]) == self._signer:
+                is_collected = True
                 self._out.append(Broadcast(certificate))
         if kind is VoteKind.FINALISE:
             # [P5] All before it is superseded. Back to the base timeout.
-            self._share_later(certificate)
+            self._share_later(certificate, is_collected=is_collected)
             self._final_certificate = certificate
             self._rounds.supersede(view)
             self._pace.finalised()
@@ -636,7 +644,7 @@ class Simplex(Engine):
             if view >= self._view and kind is VoteKind.NULLIFY:
                 self._out.append(Broadcast(certificate))
             if kind is VoteKind.NOTARISE:
-                self._share_later(certificate)
+                self._share_later(certificate, is_collected=is_collected)
                 self._unlinked[view] = certificate
                 self._to_finalise.append(view)
                 self._rounds.top_notarised = max(self._rounds.top_notarised, view)
@@ -654,13 +662,14 @@ class Simplex(Engine):
         for old in [old for old in self._unlinked if old <= view]:
             del self._unlinked[old]
 
-    def _share_later(self, certificate: Certificate) -> None:
+    def _share_later(self, certificate: Certificate, *, is_collected: bool) -> None:
         """[D] The paper passes every certificate on at once, but nearly always all validators have it already.
 
-        With collectors the delay must outlast a slow view, or each view would take n * n messages again.
+        For one that its collector has broadcast the delay must outlast a slow view, or each view would take n * n
+        messages again.
         """
-        delay_ms = self._pace.interval_ms if self._collectors else self._pace.share_ms
-        self._unshared.append((self._now_ms + delay_ms, certificate))
+        delay_ms = self._pace.interval_ms if is_collected else self._pace.share_ms
+        insort(self._unshared, (self._now_ms + delay_ms, certificate), key=itemgetter(0))
 
     def _share(self) -> None:
         """[D] Pass on the certificates that are due and still the newest."""
@@ -793,14 +802,8 @@ class Simplex(Engine):
 
     def _cast(self, vote: Vote) -> None:
         """[D] Send a vote to its collector, or to everybody. If no certificate follows, ``_resend`` broadcasts it."""
-        collector = self._collector(vote.view + _COLLECTED_IN[vote.kind])
+        collector = self.collector(vote.view + _COLLECTED_IN[vote.kind])
         self._out.append(Broadcast(vote) if collector is None else Send(collector, vote))
-
-    def _collector(self, view: int) -> bytes | None:
-        """Return the key of a view's leader, unless it cannot collect or is taken for dead."""
-        leader = self._validators.leader(view)
-        key = self._validators.members[leader].key
-        return key if key in self._collectors and leader not in self._pace.silent else None
 
     # --- parents ----------------------------------------------------------------------------------------------------
 
