@@ -1,15 +1,18 @@
-"""Where commits run: small ones at once, in the task that asks, while the disk answers quickly; all others in a thread.
+"""Where commits run: small ones inline while the disk is fast, all others in a thread.
 
-A small commit is some two milliseconds of syncs and one of processor. In a thread it takes four times as long on a
-node that has other work: the thread waits for a core, and twice for the interpreter. Each vote waits for a commit, so
-this is a large part of the way to finality. But whoever waits for the disk in the task does nothing else, so the disk
-has to earn it: by many commits that came back, and then by its answers. After a very late one, or when they usually
-take long, come commits in the thread, twice as many as the last time.
+A commit in the thread costs two more wake-ups, each of which waits for a processor and for the GIL, and every vote
+waits for a commit. But a task that waits for the disk does nothing else. So the first commits run in the thread, and
+after a very slow inline commit, or when they are usually slow, twice as many run there as the last time.
+
+Time spent waiting for a processor is not held against the disk. On a crowded machine it is most of a sync's duration,
+and the thread would only add to it.
 """
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
+from contextlib import suppress
 from time import perf_counter
 from types import TracebackType
 from typing import Final
@@ -26,6 +29,8 @@ _LATE_S: Final = 0.05
 """A single answer that takes so long is one too many."""
 _USUAL: Final = 16
 """Answers by which it is known what is usual."""
+_FIRST_TRIALS: Final = 8
+"""Commits in the thread before the first one inline."""
 _LEAST_TRIALS: Final = 64
 _MOST_TRIALS: Final = 16_384
 """Commits in the thread before the task tries again: at least, and at most."""
@@ -34,23 +39,34 @@ _MOST_TRIALS: Final = 16_384
 class Disk:
     """Made inside Trio, left by ``with``. One commit at a time."""
 
-    def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
-        self._now_s = now_s
+    def __init__(self, now_s: Callable[[], float] | None = None) -> None:
+        self._now_s = now_s or self._unqueued_s
+        self._schedstat: int | None = None
         self.thread = JobThread("disk")
         """For the commits that ``commit_inline`` declines."""
-        self._trials = self._to_go = _LEAST_TRIALS
+        self._trials, self._to_go = _LEAST_TRIALS, _FIRST_TRIALS
         self._usual_s = 0.0
         self.at_once = 0
         """Commits that the task has made itself."""
 
     def __enter__(self) -> Disk:
         self.thread.__enter__()
+        with suppress(OSError):  # Not every kernel keeps these statistics.
+            self._schedstat = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        if self._schedstat is not None:
+            os.close(self._schedstat)
+            self._schedstat = None
         self.thread.__exit__(kind, error, trace)
+
+    def _unqueued_s(self) -> float:
+        """A clock that stands still while this thread waits for a processor."""
+        queued_ns = 0 if self._schedstat is None else int(os.pread(self._schedstat, 128, 0).split()[1])
+        return perf_counter() - queued_ns / 1e9
 
     async def run(self, commit: Callable[[], object], size_bytes: int) -> None:
         """Commit so many bytes, and raise what that raises."""

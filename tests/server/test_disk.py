@@ -1,8 +1,10 @@
 """Who commits: a thread at first, the task itself as long as the disk answers quickly."""
 
+import os
 import threading
 from collections.abc import Iterator
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -43,8 +45,8 @@ async def test_small_commits_are_made_at_once_when_the_disk_has_answered_often(w
             await disk.run(watch.commit, SMALL)
         await disk.run(watch.commit, LARGE)
         await disk.run(watch.commit, SMALL)
-    assert list(watch.came()) == [("thread", 64), ("task", 36), ("thread", 1), ("task", 1)]
-    assert disk.at_once == 37
+    assert list(watch.came()) == [("thread", 8), ("task", 92), ("thread", 1), ("task", 1)]
+    assert disk.at_once == 93
 
 
 async def test_a_slow_answer_brings_the_thread_back_for_longer_each_time(watch: Watch) -> None:
@@ -52,13 +54,13 @@ async def test_a_slow_answer_brings_the_thread_back_for_longer_each_time(watch: 
         for _ in range(600):
             await disk.run(partial(watch.commit, 0.1), SMALL)
     assert list(watch.came()) == [
-        ("thread", 64),
+        ("thread", 8),
         ("task", 1),
         ("thread", 128),
         ("task", 1),
         ("thread", 256),
         ("task", 1),
-        ("thread", 149),
+        ("thread", 205),
     ]
 
 
@@ -66,16 +68,16 @@ async def test_a_disk_that_is_always_a_little_slow_gets_the_thread(watch: Watch)
     with Disk(lambda: watch.now_s) as disk:
         for _ in range(200):
             await disk.run(partial(watch.commit, 0.02), SMALL)
-    assert [count for _, count in watch.came()] == [64, 11, 125]
+    assert [count for _, count in watch.came()] == [8, 11, 128, 11, 42]
 
 
 async def test_a_disk_that_got_well_is_trusted_as_before(watch: Watch) -> None:
-    took_s = [0.001] * 64 + [0.1] + [0.001] * 128 + [0.001] * 200 + [0.1] + [0.001] * 129
+    took_s = [0.001] * 8 + [0.1] + [0.001] * 128 + [0.001] * 200 + [0.1] + [0.001] * 129
     with Disk(lambda: watch.now_s) as disk:
         for one_s in took_s:
             await disk.run(partial(watch.commit, one_s), SMALL)
     assert list(watch.came()) == [
-        ("thread", 64),
+        ("thread", 8),
         ("task", 1),
         ("thread", 128),
         ("task", 201),
@@ -84,7 +86,7 @@ async def test_a_disk_that_got_well_is_trusted_as_before(watch: Watch) -> None:
     ]
 
 
-@pytest.mark.parametrize("before", [0, 64])
+@pytest.mark.parametrize("before", [0, 8])
 async def test_an_error_is_raised_whoever_commits(watch: Watch, before: int) -> None:
     def fails() -> None:
         watch.commit()
@@ -96,3 +98,14 @@ async def test_an_error_is_raised_whoever_commits(watch: Watch, before: int) -> 
         with pytest.raises(OSError, match="no space left"):
             await disk.run(fails, SMALL)
     assert watch.threads[-1] == ("disk" if before == 0 else threading.main_thread().name)
+
+
+@pytest.mark.skipif(not Path("/proc/thread-self/schedstat").exists(), reason="no scheduler statistics")
+@pytest.mark.parametrize(("queued_s", "inline"), [(0.099, 12), (0.0, 1)])
+async def test_waiting_for_a_processor_is_not_held_against_the_disk(watch, monkeypatch, queued_s, inline) -> None:
+    monkeypatch.setattr("p2pledger.server.disk.perf_counter", lambda: watch.now_s)
+    monkeypatch.setattr(os, "pread", lambda *_: b"1 %d 1\n" % (len(watch.threads) * queued_s * 1e9))
+    with Disk() as disk:
+        for _ in range(20):
+            await disk.run(partial(watch.commit, 0.1), SMALL)
+    assert disk.at_once == inline

@@ -203,7 +203,7 @@ async def test_a_check_is_answered_during_a_commit_and_settled_is_not():
     effects = {**ANSWERED, b"warm": [Persist((A,))], b"vote": [Persist((B,)), Send(1, b"settled")]}
     async with serving(effects, disk) as node:
         client = await node.client()
-        while node.driver.commits < 70:  # Enough for commits to run inline.
+        while node.driver.commits < 10:  # Enough for commits to run inline.
             client.send(b"warm")
             await wait_all_tasks_blocked()
         disk.permissions = threading.Semaphore(0)
