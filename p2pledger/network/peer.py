@@ -53,7 +53,17 @@ from p2pledger.network.fetch import Fetcher
 from p2pledger.network.gaps import Gaps
 from p2pledger.network.heaviest import HeaviestTalk
 from p2pledger.network.peer_scores import LIMIT_POINTS, Conduct
-from p2pledger.network.queries import CHECK, FAILED, HEAVY, NodeStatus, answer, heavy_answer, or_failed, reader_of
+from p2pledger.network.queries import (
+    CHECK,
+    FAILED,
+    HEAVY,
+    NodeStatus,
+    answer,
+    answer_check,
+    heavy_answer,
+    or_failed,
+    reader_of,
+)
 from p2pledger.network.relay import HEARTBEAT_MS, Relay
 from p2pledger.network.routes import Routes
 from p2pledger.network.session import PeerSession
@@ -532,13 +542,16 @@ class Peer:
                 self.obey(self.node.submit(session.number, request, transactions, self.now_ms))
             case Follow(wanted):
                 self.node.follow(session.number, wanted=wanted)
+            case Query() if message.kind == CHECK:
+                work = partial(answer_check, message, self.node, session.key, session.identity.name)
+                self._answer(session, or_failed(message, work), overtakes=True)
             case Query() if message.kind in self.shell_queries:
                 self._answer(session, or_failed(message, partial(self.shell_queries[message.kind], message)))
             case Query() if message.kind in HEAVY:
                 self._work_out_answer(session, message)
             case Query():
                 work = partial(answer, message, self.node, self.status(), session.key, session.identity.name)
-                self._answer(session, or_failed(message, work), overtakes=message.kind == CHECK)
+                self._answer(session, or_failed(message, work))
 
     def _answer(self, session: PeerSession, reply: Answer, *, overtakes: bool = False) -> None:
         if reply.code == FAILED:

@@ -193,14 +193,21 @@ def answer(query: Query, node: Node, status: NodeStatus, reader: bytes = b"", se
             return status.answer()
         if query.kind in _OF_STATES:
             return _about(node, query, reader_of(node, reader, session))
-        question = _KINDS.get(query.kind)
-        if question is None:
+        if query.kind not in _KINDS:
             raise _NoAnswer("unknown_query", f"there is no query {query.kind!r}; known are: {', '.join(KINDS)}")
-        count, ask = question
-        fields = Fields(query.arguments, what=f"query {query.kind}", count=count)
-        return ask(node, fields, reader_of(node, reader, session))
+        return _ask(node, query, reader_of(node, reader, session))
 
     return _answered(query, respond)
+
+
+def answer_check(query: Query, node: Node, reader: bytes, session: str) -> Answer:
+    """Like ``answer`` for a query of the kind ``CHECK``, which needs no status of the node."""
+    return _answered(query, lambda: _ask(node, query, reader_of(node, reader, session)))
+
+
+def _ask(node: Node, query: Query, reader: Reader) -> answers.Reply | answers.ForksAnswer:
+    count, ask = _KINDS[query.kind]
+    return ask(node, Fields(query.arguments, what=f"query {query.kind}", count=count), reader)
 
 
 def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Answer:
