@@ -20,6 +20,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from hashlib import sha256
 from math import isfinite
+from resource import RLIM_INFINITY, RLIMIT_NOFILE, getrlimit
 from typing import Any, Final
 
 import trio
@@ -43,6 +44,7 @@ _NUMBER_BYTES: Final = 8
 _CONNECT_WITHIN_S: Final = 60.0
 _REST_S: Final = 1.0
 _SAMPLE_S: Final = 0.25
+_MAX_RING_ATTEMPTS: Final = 5_000
 _NETWORK: Final = sha256(b"p2pledger bench gossip").digest()
 
 
@@ -71,6 +73,14 @@ class SpreadPlan:
             raise InvalidInput("the window and the limit must end", code="usage")
         if max(self.moments()) < self.warmup_s:
             raise InvalidInput(f"of {self.arrivals} nothing falls due behind the warm-up", code="usage")
+        # All nodes share one process, which holds both ends of every session.
+        sockets, allowed = self.nodes * ((self.degree or self.nodes - 1) + 1), getrlimit(RLIMIT_NOFILE)[0]
+        if sockets > allowed != RLIM_INFINITY:
+            raise InvalidInput(
+                f"{self.nodes:,} nodes need {sockets:,} sockets, and a process may open {allowed:,}",
+                hint="Lower --nodes or --degree, or raise ulimit -n",
+                code="usage",
+            )
         return self
 
     def moments(self) -> list[float]:
@@ -85,11 +95,14 @@ class SpreadPlan:
         chance = random.Random(self.seed)
         found: set[tuple[int, int]] = set()
         for _ in range(self.degree // 2):
-            while True:
+            for _attempt in range(_MAX_RING_ATTEMPTS):
                 order = chance.sample(range(count), count)
                 ring = {(min(a, b), max(a, b)) for a, b in zip(order, [*order[1:], order[0]], strict=True)}
                 if not ring & found:
                     break
+            else:  # A dense graph may leave no room for another ring: connect each node to its nearest ones instead.
+                near = ((a, (a + step) % count) for a in range(count) for step in range(1, self.degree // 2 + 1))
+                return sorted((min(pair), max(pair)) for pair in near)
             found |= ring
         return sorted(found)
 

@@ -12,6 +12,7 @@ from typing import Final
 
 from p2pledger import __version__, core
 from p2pledger.bench.histogram import Histogram
+from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["Machine", "commit_of", "cpu_model", "describe_machine", "fsync_histogram"]
 
@@ -44,7 +45,7 @@ def describe_machine(folder: Path) -> Machine:
     return Machine(
         cpu=cpu_model(),
         cores=len(os.sched_getaffinity(0)),
-        memory_mib=os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") // 2**20,
+        memory_mib=_memory_bytes() // 2**20,
         kernel=f"{platform.system()} {platform.release()}",
         python=f"{platform.python_implementation()} {platform.python_version()}",
         version=__version__,
@@ -54,6 +55,21 @@ def describe_machine(folder: Path) -> Machine:
         fsync_p50_ms=(fsyncs.percentile_us(0.50) or _LIMIT_US) / 1000,
         fsync_p99_ms=(fsyncs.percentile_us(0.99) or _LIMIT_US) / 1000,
     )
+
+
+def _memory_bytes() -> int:
+    return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+
+
+def require_memory(setting: str, min_bytes: float) -> None:
+    """Raise InvalidInput, naming the ``setting`` to lower, if a run needs more memory than this machine has."""
+    if min_bytes > _memory_bytes():
+        raise InvalidInput(
+            "the run does not fit into this machine's memory",
+            why=f"it needs at least {min_bytes / 2**30:,.1f} GiB of {_memory_bytes() / 2**30:,.1f}",
+            hint=f"Lower {setting}",
+            code="usage",
+        )
 
 
 def fsync_histogram(folder: Path, count: int = _FSYNCS) -> Histogram:

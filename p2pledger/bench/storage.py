@@ -19,12 +19,12 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.bench.machine import describe_machine
+from p2pledger.bench.machine import describe_machine, require_memory
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.results import Results
 from p2pledger.bench.runner import fresh_run
 from p2pledger.bench.workloads import BROKERS, workload
-from p2pledger.cluster.consortium import BANK, node_directory
+from p2pledger.cluster.consortium import BANK, node_directory, validator_names
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.light.client import LightClient
@@ -59,6 +59,8 @@ class StoragePlan:
         """InvalidInput where it cannot be run."""
         if self.trades < 1 or self.validators < 1:
             raise InvalidInput("at least one trade and one validator", code="usage")
+        validator_names(self.validators)
+        require_memory("--trades", self.trades * 500)
         workload(self.workload, 1, self.seed, money_register=BANK)
         Parameters().overridden(self.parameters)
         if self.engine not in RESTING:

@@ -66,6 +66,8 @@ _CODES = {
 """Exit codes of errors that are told apart by their stable code rather than by their class."""
 
 
+_UNBOUNDED = frozenset({"seed", "timeout", "wait", "max_fee", "amount"})
+"""Arguments that may be huge: a seed is hashed, ``inf`` waits without a limit, and amounts have their own limit."""
 _DISK_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EROFS)
 
 _NEXT = {
@@ -200,15 +202,25 @@ def command(function: Callable[Parameters, Result]) -> Callable[Parameters, Resu
     @wraps(function)
     def run(*args: Parameters.args, **kwargs: Parameters.kwargs) -> Result:
         try:
-            # NaN passes every range check of the option parser.
             for name, value in kwargs.items():
-                if isinstance(value, float) and math.isnan(value):
-                    raise InvalidInput(f"{name.replace('_', ' ')} must be a number, not nan", code="usage")
+                for item in value if isinstance(value, list) else (value,):
+                    _check_number(name, item)
             return function(*args, **kwargs)
         except BaseException as error:
             _leave(error, as_json=bool(kwargs.get("as_json")))
 
     return run
+
+
+def _check_number(name: str, value: object) -> None:
+    """Refuse NaN, which passes every range check of the parser, and numbers that no message or database can hold."""
+    if not isinstance(value, int | float):
+        return
+    words = name.replace("_", " ")
+    if isinstance(value, float) and math.isnan(value):
+        raise InvalidInput(f"{words} must be a number, not nan", code="usage")
+    if abs(value) >= 2**63 and name not in _UNBOUNDED:
+        raise InvalidInput(f"{words} is out of range", why="it must fit a signed integer of 64 bits", code="usage")
 
 
 def root_cause(error: BaseException) -> BaseException:

@@ -39,6 +39,7 @@ def test_each_node_has_its_degree_and_no_neighbour_twice() -> None:
     [
         SpreadPlan(nodes=1),
         SpreadPlan(seconds=float("inf")),
+        SpreadPlan(nodes=10**6),
         SpreadPlan(limit_s=float("inf")),
         SpreadPlan(nodes=8, degree=3),
         SpreadPlan(nodes=4, degree=4),
@@ -58,3 +59,10 @@ def test_what_cannot_be_run_is_refused_before_anything_starts(plan: SpreadPlan) 
 def test_what_is_no_load_is_refused(load: str) -> None:
     with pytest.raises(InvalidInput):
         Settings((load,), 1, SpreadPlan()).plans()
+
+
+@pytest.mark.parametrize(("nodes", "degree"), [(3, 2), (9, 8), (20, 18)])
+def test_the_densest_network_gives_every_node_its_degree(nodes: int, degree: int) -> None:
+    edges = SpreadPlan(nodes, degree).check().edges()
+    assert len(set(edges)) == len(edges)
+    assert [sum(node in edge for edge in edges) for node in range(nodes)] == [degree] * nodes

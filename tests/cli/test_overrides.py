@@ -37,7 +37,9 @@ def test_a_bad_setting_is_refused_by_name(
         ("demo --rate 1e6 --seconds 1e6", "does not fit into this machine's memory"),
         ("bench finality --rates 1000000000000", "does not fit into this machine's memory"),
         ("bench finality --arrivals burst:1,1000000000000", "does not fit into this machine's memory"),
-        ("bench surge --seconds nan", "seconds must be a number"),
+        ("bench core --accounts 1000000000 --scale 10000", "does not fit into this machine's memory"),
+        ("sim campaign --seeds 0..100000000000000000000", "has too many seeds"),
+        ("cluster fault skew CCDC nan", "skew ms must be a number"),
     ],
 )
 def test_what_cannot_run_is_refused_before_it_starts(p2pledger: Command, tmp_path: Path, monkeypatch, line, message):

@@ -34,7 +34,7 @@ _POLL_S: Final = 0.25
 _File = Annotated[
     Path | None, typer.Argument(metavar="[FILE]", help="The changes, in TOML (docs/operating/governance.md).")
 ]
-_Number = Annotated[int, typer.Argument(metavar="NUMBER", min=1, max=2**63, help="The number of the proposal.")]
+_Number = Annotated[int, typer.Argument(metavar="NUMBER", min=1, max=2**63 - 1, help="The number of the proposal.")]
 _By = Annotated[str, typer.Option("--by", metavar="MEMBER", help="Who signs.")]
 _Set = Annotated[
     list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="A parameter to change, instead of a file.")

@@ -32,7 +32,7 @@ NewKeyOption = Annotated[
     list[str], typer.Option("--new-key", metavar="KEY", help="A public key, or its key file; may be repeated.")
 ]
 NeededOption = Annotated[int, typer.Option("--keys-needed", min=1, help="How many of the new keys must sign.")]
-HoursOption = Annotated[int, typer.Option("--lock-hours", help="The time lock before new keys take effect.")]
+HoursOption = Annotated[int, typer.Option("--lock-hours", min=0, help="The time lock before new keys take effect.")]
 
 
 @app.command()
@@ -64,7 +64,7 @@ def set_guardians(
         list[str] | None, typer.Option("--guardian", metavar="WHO", help="Repeat it for each guardian.")
     ] = None,
     threshold: Annotated[
-        int | None, typer.Option("--threshold", help="How many must agree; more than half if not given.")
+        int | None, typer.Option("--threshold", min=0, help="How many must agree; more than half if not given.")
     ] = None,
     lock_hours: HoursOption = 48,
     may_suspend: Annotated[

@@ -34,9 +34,15 @@ def bench() -> None:
 @app.command("core")
 @command
 def bench_core(
-    rounds: Annotated[int, typer.Option("--rounds", min=1, help="Runs of each; minimum and median count.")] = 11,
-    accounts: Annotated[int, typer.Option("--accounts", min=2, help="Accounts of the large state.")] = 1_000_000,
-    scale: Annotated[float, typer.Option("--scale", min=0.001, help="Multiplies all other amounts of work.")] = 1.0,
+    rounds: Annotated[
+        int, typer.Option("--rounds", min=1, max=10_000, help="Runs of each; minimum and median count.")
+    ] = 11,
+    accounts: Annotated[
+        int, typer.Option("--accounts", min=2, max=10**9, help="Accounts of the large state.")
+    ] = 1_000_000,
+    scale: Annotated[
+        float, typer.Option("--scale", min=0.001, max=1e4, help="Multiplies all other amounts of work.")
+    ] = 1.0,
     only: Annotated[str, typer.Option("--only", metavar="WORD", help="Only sections whose name contains it.")] = "",
     level: Annotated[list[str] | None, typer.Option("--level", help="Only this CPU level; may be repeated.")] = None,
     as_json: JsonOption = False,
@@ -51,6 +57,7 @@ def bench_core(
 
     from p2pledger import core
     from p2pledger.bench.core import SECTIONS, Amounts, describe, measure
+    from p2pledger.bench.machine import require_memory
     from p2pledger.primitives.errors import InvalidInput
 
     unknown = sorted(set(level or []) - set(core.levels()))
@@ -58,6 +65,8 @@ def bench_core(
         raise InvalidInput(f"no level {unknown[0]!r} here", hint=f"one of {', '.join(core.levels())}", code="usage")
     if not any(only in name for name in SECTIONS):
         raise InvalidInput(f"no section has {only!r} in its name", hint=f"one of {', '.join(SECTIONS)}", code="usage")
+    require_memory("--accounts", accounts * 100)
+    require_memory("--scale", scale * 2e7)
     environment = describe()
     say(f"{environment.cpu}; {environment.core}; {environment.compiler or 'not compiled'}")
     figures = []
@@ -100,7 +109,7 @@ def bench_core(
 @app.command("contracts")
 @command
 def bench_contracts(
-    count: Annotated[int, typer.Option("--count", min=1, help="Contracts of each kind.")] = 1_000,
+    count: Annotated[int, typer.Option("--count", min=1, max=10**7, help="Contracts of each kind.")] = 1_000,
     as_json: JsonOption = False,
 ) -> None:
     """Measure how long one core takes to project contracts of thirty years.
@@ -160,9 +169,9 @@ def bench_day(
 @app.command("coupon")
 @command
 def bench_coupon(
-    holders: Annotated[int, typer.Option("--holders", min=1, help="Accounts that hold the bond.")] = 100_000,
+    holders: Annotated[int, typer.Option("--holders", min=1, max=10**9, help="Accounts that hold the bond.")] = 100_000,
     transfers: Annotated[
-        int, typer.Option("--transfers", min=1, help="Transfers of the bond in each block between.")
+        int, typer.Option("--transfers", min=1, max=100_000, help="Transfers of the bond in each block between.")
     ] = 500,
     as_json: JsonOption = False,
 ) -> None:
@@ -172,17 +181,25 @@ def bench_coupon(
     Example: taskset -c 1 p2pledger bench coupon
     """
     from p2pledger.bench.coupon import measure
+    from p2pledger.bench.machine import require_memory
 
+    require_memory("--holders", holders * 500)
     _print_phases("p2pledger.bench.coupon/1", list(measure(holders, transfers)), as_json)
 
 
 @app.command("netting")
 @command
 def bench_netting(
-    instructions: Annotated[int, typer.Option("--instructions", min=1, help="Trades in the cycle.")] = 100_000,
+    instructions: Annotated[
+        int, typer.Option("--instructions", min=1, max=10**9, help="Trades in the cycle.")
+    ] = 100_000,
     members: Annotated[int, typer.Option("--members", min=2, max=1_000, help="Accounts that trade.")] = 100,
-    securities: Annotated[int, typer.Option("--securities", min=1, help="Securities that they trade.")] = 1_325,
-    short: Annotated[int, typer.Option("--short", min=0, help="Members that lack a tenth of their securities.")] = 0,
+    securities: Annotated[
+        int, typer.Option("--securities", min=1, max=10**6, help="Securities that they trade.")
+    ] = 1_325,
+    short: Annotated[
+        int, typer.Option("--short", min=0, max=1_000, help="Members that lack a tenth of their securities.")
+    ] = 0,
     as_json: JsonOption = False,
 ) -> None:
     """Measure how a netting cycle closes: processor time of the blocks that it takes, on one core.
@@ -191,7 +208,9 @@ def bench_netting(
     Example: p2pledger bench netting --instructions 10000
     """
     from p2pledger.bench.cycles import measure
+    from p2pledger.bench.machine import require_memory
 
+    require_memory("--instructions", instructions * 500)
     _print_phases("p2pledger.bench.netting/1", list(measure(instructions, members, securities, short)), as_json)
 
 
@@ -230,21 +249,25 @@ def bench_finality(
             help="dvp, transfers, hot-account, cross, credit, netting, tape:FOLDER, file:FILE, or FILE.py:FUNCTION.",
         ),
     ] = "dvp",
-    validators: Annotated[int, typer.Option("--validators", "-n", min=1, help="Validators, each a process.")] = 4,
+    validators: Annotated[
+        int, typer.Option("--validators", "-n", min=1, max=40, help="Validators, each a process.")
+    ] = 4,
     engine: Annotated[str, typer.Option("--engine", help="simplex, pow, pos, dpos or poa.")] = "simplex",
     seconds: Annotated[
-        float, typer.Option("--seconds", min=0.5, help="Length of the window, warm-up included.")
+        float, typer.Option("--seconds", min=0.5, max=1e6, help="Length of the window, warm-up included.")
     ] = 20.0,
     warmup: Annotated[
-        float, typer.Option("--warmup", min=0.0, help="Seconds at its beginning that do not count.")
+        float, typer.Option("--warmup", min=0.0, max=1e6, help="Seconds at its beginning that do not count.")
     ] = 3.0,
     limit: Annotated[
-        float, typer.Option("--limit", min=0.1, help="Seconds after which a client stops waiting.")
+        float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a client stops waiting.")
     ] = 10.0,
     retries: Annotated[
         bool, typer.Option("--retries/--no-retries", help="Whether orders that a node is too busy for are sent again.")
     ] = True,
-    runs: Annotated[int, typer.Option("--runs", min=1, help="Repetitions of each row, each in a fresh process.")] = 3,
+    runs: Annotated[
+        int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row, each in a fresh process.")
+    ] = 3,
     seed: Annotated[int, typer.Option("--seed", help="Of trades and moments.")] = 1,
     network: NetworkOption = None,
     out: OutOption = None,
@@ -295,12 +318,16 @@ def bench_gossip(
         list[str] | None,
         typer.Option("--load", metavar="SIZE@HOW", help="A row: bytes and arrivals, such as 1000@poisson:200."),
     ] = None,
-    nodes: Annotated[int, typer.Option("--nodes", "-n", min=2, help="Nodes, all in one process.")] = 8,
-    degree: Annotated[int, typer.Option("--degree", min=0, help="Neighbours of each; 0: everybody.")] = 0,
-    seconds: Annotated[float, typer.Option("--seconds", min=0.5, help="The window, warm-up included.")] = 10.0,
-    warmup: Annotated[float, typer.Option("--warmup", min=0.0, help="Its first seconds, not counted.")] = 1.0,
-    limit: Annotated[float, typer.Option("--limit", min=0.1, help="Seconds after which a payload is lost.")] = 10.0,
-    runs: Annotated[int, typer.Option("--runs", min=1, help="Repetitions of each row, each in a fresh process.")] = 3,
+    nodes: Annotated[int, typer.Option("--nodes", "-n", min=2, max=1_000, help="Nodes, all in one process.")] = 8,
+    degree: Annotated[int, typer.Option("--degree", min=0, max=998, help="Neighbours of each; 0: everybody.")] = 0,
+    seconds: Annotated[float, typer.Option("--seconds", min=0.5, max=1e6, help="The window, warm-up included.")] = 10.0,
+    warmup: Annotated[float, typer.Option("--warmup", min=0.0, max=1e6, help="Its first seconds, not counted.")] = 1.0,
+    limit: Annotated[
+        float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a payload is lost.")
+    ] = 10.0,
+    runs: Annotated[
+        int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row, each in a fresh process.")
+    ] = 3,
     seed: Annotated[int, typer.Option("--seed", help="Of payloads, moments and neighbours.")] = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
@@ -328,14 +355,18 @@ def bench_capacity(
     quick: Annotated[bool, typer.Option("--quick", help="Short probes: indicative, in minutes.")] = False,
     sizes: Annotated[str, typer.Option("--sizes", metavar="B,B,...", help="Bytes that a block may name.")] = "",
     objective: Annotated[
-        float, typer.Option("--objective", metavar="MS", help="The 99th percentile to keep.")
+        float, typer.Option("--objective", metavar="MS", min=0.001, max=1e9, help="The 99th percentile to keep.")
     ] = 1500.0,
     workload: Annotated[str, typer.Option("--workload", metavar="NAME", help="What is traded.")] = "dvp",
-    validators: Annotated[int, typer.Option("--validators", "-n", min=1, help="Validators, each a process.")] = 4,
+    validators: Annotated[
+        int, typer.Option("--validators", "-n", min=1, max=40, help="Validators, each a process.")
+    ] = 4,
     engine: Annotated[str, typer.Option("--engine", help="simplex, pow, pos, dpos or poa.")] = "simplex",
     interval: Annotated[
         int,
-        typer.Option("--block-ms", metavar="MS", min=0, help="Time between blocks; 0: as a local network has it."),
+        typer.Option(
+            "--block-ms", metavar="MS", min=0, max=3_600_000, help="Time between blocks; 0: as a local network has it."
+        ),
     ] = 0,
     seed: Annotated[int, typer.Option("--seed", help="Of trades and moments.")] = 1,
     network: NetworkOption = None,
@@ -389,11 +420,13 @@ def bench_capacity(
 @app.command("storage")
 @command
 def bench_storage(
-    trades: Annotated[int, typer.Option("--trades", min=1, help="How many are settled.")] = 20_000,
+    trades: Annotated[int, typer.Option("--trades", min=1, max=10**9, help="How many are settled.")] = 20_000,
     workload: Annotated[str, typer.Option("--workload", metavar="NAME", help="What is traded.")] = "dvp",
-    validators: Annotated[int, typer.Option("--validators", "-n", min=1, help="Validators, each a process.")] = 4,
+    validators: Annotated[
+        int, typer.Option("--validators", "-n", min=1, max=40, help="Validators, each a process.")
+    ] = 4,
     engine: Annotated[str, typer.Option("--engine", help="simplex, pow, pos, dpos or poa.")] = "simplex",
-    runs: Annotated[int, typer.Option("--runs", min=1, help="Repetitions, each in a fresh process.")] = 3,
+    runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions, each in a fresh process.")] = 3,
     seed: Annotated[int, typer.Option("--seed", help="Of the trades.")] = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
@@ -416,7 +449,7 @@ def bench_storage(
 @command
 def bench_all(
     out: Annotated[Path | None, typer.Option("--out", metavar="DIR", help="A folder for all results.")] = None,
-    runs: Annotated[int, typer.Option("--runs", min=1, help="Repetitions of each row.")] = 3,
+    runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row.")] = 3,
     seed: Annotated[int, typer.Option("--seed", help="Of everything.")] = 1,
 ) -> None:
     """Measure gossip, finality, storage, and the capacity of blocks (quick), one after another, each in its own folder.
@@ -475,7 +508,7 @@ def bench_surge(
     block_bytes: Annotated[
         int, typer.Option("--block-bytes", min=16_384, max=1_048_576, help="The capacity before the vote.")
     ] = 65_536,
-    seconds: Annotated[float, typer.Option("--seconds", help="How long the load lasts.")] = 30.0,
+    seconds: Annotated[float, typer.Option("--seconds", min=1, max=600, help="How long the load lasts.")] = 30.0,
     as_json: JsonOption = False,
 ) -> None:
     """Overload four validators, and vote for four times the capacity. Exit code 1 if a trade did not settle.
@@ -558,7 +591,7 @@ def bench_report(folder: Annotated[Path, typer.Argument(help="A result folder.")
 @command
 def bench_links(
     network: NetworkOption = None,
-    samples: Annotated[int, typer.Option("--samples", min=5, help="Small frames on each way.")] = 41,
+    samples: Annotated[int, typer.Option("--samples", min=5, max=10**6, help="Small frames on each way.")] = 41,
     kernel: Annotated[bool, typer.Option("--kernel/--no-kernel", help="Beside netem and tbf, where permitted.")] = True,
     as_json: JsonOption = False,
 ) -> None:

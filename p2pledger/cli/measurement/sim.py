@@ -31,7 +31,10 @@ BusinessOption = Annotated[
 SecondsOption = Annotated[
     int | None,
     typer.Option(
-        "--seconds", min=1, help="Simulated seconds with orders and faults; 4, or 32 for chains; more with business."
+        "--seconds",
+        min=1,
+        max=10**6,
+        help="Simulated seconds with orders and faults; 4, or 32 for chains; more with business.",
     ),
 ]
 app = typer.Typer(help="Run nodes in a seeded world.", no_args_is_help=True)
@@ -239,7 +242,7 @@ def model(
 def campaign(
     seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="All seeds from A to B.")],
     engine: EngineOption = "simplex",
-    jobs: Annotated[int, typer.Option("--jobs", min=0, help="Processes; 0: one for each core.")] = 0,
+    jobs: Annotated[int, typer.Option("--jobs", min=0, max=4_096, help="Processes; 0: one for each core.")] = 0,
     seconds: SecondsOption = None,
     plant: PlantOption = "",
     beyond: BeyondOption = False,
@@ -311,8 +314,8 @@ def _tell(progress: Progress) -> None:
 @command
 def views(
     validators: Annotated[int, typer.Option("--validators", min=1, max=1_000, help="How many, of equal weight.")] = 30,
-    count: Annotated[int, typer.Option("--views", min=3, help="How many views to live through.")] = 50,
-    delay_ms: Annotated[int, typer.Option("--delay-ms", min=1, help="What every message takes.")] = 10,
+    count: Annotated[int, typer.Option("--views", min=3, max=10**6, help="How many views to live through.")] = 50,
+    delay_ms: Annotated[int, typer.Option("--delay-ms", min=1, max=49_999, help="What every message takes.")] = 10,
     as_json: JsonOption = False,
 ) -> None:
     """Measure what a view of Simplex costs with many validators: network delays, processor time, bytes.
@@ -538,4 +541,6 @@ def _range_of(text: str) -> range:
     first, dots, last = text.partition("..")
     if not dots or not first.isdecimal() or not last.isdecimal() or int(first) > int(last):
         raise InvalidInput(f"{text!r} is not a range of seeds", hint="For example --seeds 1..300", code="usage")
+    if int(last) - int(first) >= sys.maxsize:
+        raise InvalidInput(f"{text!r} has too many seeds", hint="For example --seeds 1..300", code="usage")
     return range(int(first), int(last) + 1)

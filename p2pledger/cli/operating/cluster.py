@@ -46,7 +46,7 @@ def up(
     ] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     detach: Annotated[bool, typer.Option("--detach", help="Leave it running in the background.")] = False,
-    ready_fd: Annotated[int, typer.Option("--ready-fd", hidden=True)] = -1,
+    ready_fd: Annotated[int, typer.Option("--ready-fd", min=-1, max=2**31 - 1, hidden=True)] = -1,
     as_json: JsonOption = False,
     rules: Annotated[
         int | None, typer.Option("--rules", help="The rules version with which a new ledger begins; the newest.")
