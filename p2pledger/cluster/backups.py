@@ -40,6 +40,7 @@ from p2pledger.signers.passphrases import for_new_key
 from p2pledger.storage.copies import anchor_of, checked_height, copy_database, hand_over
 from p2pledger.storage.errors import DamagedStore
 from p2pledger.storage.files import remove_durably, sync_directory
+from p2pledger.storage.log_recovery import complete_chain, logged_entries
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.tables import CHAIN_FILE, VOTES_FILE
 
@@ -75,7 +76,9 @@ def back_up(institution: Institution, path: Path) -> int:
 
         hold_snapshots()
         if (folder / CHAIN_FILE).exists():
+            entries = logged_entries(folder)
             copy_database(folder / CHAIN_FILE, scratch / CHAIN_FILE, hold_snapshots)
+            complete_chain(scratch, entries)
             height = checked_height(scratch)
             _require_anchor(scratch, network_id, files)
             files[folder / CHAIN_FILE] = stack.enter_context((scratch / CHAIN_FILE).open("rb"))
@@ -192,6 +195,8 @@ def rekey(institution: Institution, *, encrypt: bool = False) -> Institution:
             encrypt |= PROTECTED_SCHEMA.encode() in (folder / KEY_FILE).read_bytes()
         passphrase = for_new_key(folder / KEY_FILE) if encrypt else None
         contacts = Contacts.load(folder) or Contacts()
+        with suppress(DamagedStore):  # A node with a damaged chain.db gets its new key all the same.
+            complete_chain(folder, logged_entries(folder))
         if old := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*"), *folder.glob(VIEW_FILE)]:
             retired = Path(mkdtemp(prefix=f"retired-{old_key[:8]}-", dir=folder))
             for file in old:

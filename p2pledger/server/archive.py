@@ -1,12 +1,12 @@
-"""The store as a node sees it: what is durable, and what is on its way there.
+"""The store as a node sees it: the databases, and the records that are on their way there.
 
-A commit takes milliseconds, and the peer goes on meanwhile. What it has already asked to be stored it must be able to
-read back, as if the disk were immediate; so records stay here from the moment they are handed over until their commit
-has returned. Nothing that is sent relies on them earlier than that.
+A node must be able to read back a record as soon as it has handed it over. So records stay here until they are durable
+and have been transferred from the record log into the databases. The size of the log bounds their number.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
@@ -37,6 +37,8 @@ class StoreArchive:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._pending: dict[tuple[str, Any], tuple[Record, bytes]] = {}
+        self._logged: deque[tuple[int, tuple[Record, ...]]] = deque()
+        """Durable groups, each with the value of ``Store.transferred`` from which the store can read it."""
 
     def hold(self, records: Iterable[Record]) -> None:
         """These are handed over to the disk."""
@@ -46,13 +48,15 @@ class StoreArchive:
                 pending[key] = record, value
 
     def release(self, records: Iterable[Record]) -> None:
-        """These are durable."""
-        pending = self._pending
-        for record in records:
-            for key, _ in _readable(record):
-                held = pending.get(key)
-                if held is not None and held[0] is record:
-                    del pending[key]
+        """These are durable. Drop all records that the store can read by now."""
+        pending, logged, transferred = self._pending, self._logged, self._store.transferred
+        logged.append((self._store.appended, tuple(records)))
+        while logged and logged[0][0] <= transferred:
+            for record in logged.popleft()[1]:
+                for key, _ in _readable(record):
+                    held = pending.get(key)
+                    if held is not None and held[0] is record:
+                        del pending[key]
 
     def _held(self, kind: str, key: Any) -> bytes | None:
         found = self._pending.get((kind, key))

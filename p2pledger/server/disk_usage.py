@@ -34,17 +34,17 @@ def usage_of(directory: Path) -> DiskUsage:
     first, final = 1, 0
     if (directory / CHAIN_FILE).exists():
         with closing(Finals(directory, network_id, load_keypair(directory).public_key)) as finals:
-            first, final = finals.first(), finals.newest()
+            first, final = finals.first(), finals.newest_durable()
     kind = "pruned" if config.keep_blocks else "full" if first > 1 else "archive"
     heights = tuple(sorted(Snapshots(directory / SNAPSHOTS_FOLDER, network_id=network_id).heights()))
     return DiskUsage(config.name, kind, config.keep_blocks, first, final, heights, bytes_on_disk(directory))
 
 
 def bytes_on_disk(directory: Path) -> dict[str, int]:
-    """By file or folder, as the system counts their blocks. A database includes its log."""
+    """By file or folder, as the system counts their blocks. A database includes its logs."""
     sizes: Counter[str] = Counter()
     for path in sorted(directory.rglob("*")):
-        name = path.relative_to(directory).parts[0].removesuffix("-wal").removesuffix("-shm")
+        name = path.relative_to(directory).parts[0].removesuffix("-wal").removesuffix("-shm").removesuffix("-records")
         with suppress(FileNotFoundError):  # A running node replaces files.
             sizes[name] += path.stat().st_blocks * 512 if path.is_file() else 0
     return dict(sizes)

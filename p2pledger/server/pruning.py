@@ -70,6 +70,7 @@ class Pruner:
         store, keep = self._store, self._config.keep_blocks
         if not keep:
             return 0
+        store.transfer()
         first, final = store.first_height, store.final_height
         wanted = final + 1 - (keep if self._validators is not None else max(keep, PAST_BLOCKS + 1))
         highest = min(final - 1, self._indexed_height(final))

@@ -7,7 +7,7 @@ how it ended. ``_opened`` has the start and the end of all but the sockets, and 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -64,6 +64,7 @@ __all__ = ["MakePeer", "PeerFace", "RunningServer", "Stats", "serve"]
 
 _BEHIND_MS: Final = 1_000
 """How far the machine's clock may be behind the ledger before anybody is told."""
+_POLL_S: Final = 0.01
 
 
 async def serve(
@@ -165,7 +166,7 @@ class _Node:
                 ready.set()
                 journal.write("info", "ready", (("height", peer.final_height),))
             if self.snapshots.is_due(peer):
-                nursery.start_soon(self.snapshots.write, peer, self._prune)
+                nursery.start_soon(self.snapshots.write, peer, self._prune, self._stored)
 
         def send(effect: Send) -> None:
             sessions.send(effect.session, effect.payload, bulk=effect.bulk)
@@ -194,7 +195,7 @@ class _Node:
         driver = Driver(
             peer,
             clock=self.clock,
-            commit=self.store.commit,
+            commit=self.store.append,
             send=send,
             disconnect=disconnect,
             log=journal.write,
@@ -231,6 +232,7 @@ class _Node:
                 nursery.start_soon(self.addresses.run)
             try:
                 await nursery.start(sessions.run)
+                nursery.start_soon(self._transfer, driver)
                 nursery.start_soon(self._rebuild_turns_when_wanted)
                 sessions.set_peers(self.config.peer_addresses)
                 nursery.start_soon(
@@ -250,6 +252,20 @@ class _Node:
                 with trio.CancelScope(shield=True):
                     await sessions.stop()
             nursery.cancel_scope.cancel()
+
+    async def _transfer(self, driver: Driver) -> None:
+        """Move the record log into the databases until the store closes. If that fails, ``stop_log`` reports why."""
+        with suppress(P2PLedgerError):
+            own_thread = trio.CapacityLimiter(1)
+            await trio.to_thread.run_sync(self.store.keep_transferring, abandon_on_cancel=True, limiter=own_thread)
+        driver.stop()
+
+    async def _stored(self, height: int) -> None:
+        """Wait until ``chain.db`` has a final block."""
+        while self.store.final_height < height:
+            await trio.sleep(_POLL_S)
+            with suppress(P2PLedgerError):
+                await trio.to_thread.run_sync(self.store.transfer)
 
     async def _prune(self) -> None:
         self.archive.close_snapshots()
@@ -331,6 +347,7 @@ async def _opened(
             )
 
         peer = await trio.to_thread.run_sync(recover)
+        await trio.to_thread.run_sync(store.start_log)
         _go_on_from_ledger(clock, archive, peer.final_height, journal)
         writer = SnapshotWriter.after_newest(snapshots, config.snapshot_every, peer.final_height, journal)
         tracer = _tracer(config, keypair) if config.trace else None
@@ -382,6 +399,8 @@ async def _opened_store(
         for note in store.notes:
             journal.write("warning", "store_note", (("sentence", note),))
         yield store
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(store.stop_log)
         if store.knows_votes and not config.read_only:
             require_newest_votes(config.directory, store.voted_view())
     finally:

@@ -42,12 +42,19 @@ class SnapshotWriter:
     def is_due(self, peer: PeerFace) -> bool:
         return not self.is_writing and peer.final_height - self.last_height >= self.every
 
-    async def write(self, peer: PeerFace, afterwards: Callable[[], Awaitable[None]] | None = None) -> None:
-        """No snapshot is written or removed while ``afterwards`` runs."""
+    async def write(
+        self,
+        peer: PeerFace,
+        afterwards: Callable[[], Awaitable[None]] | None = None,
+        stored: Callable[[int], Awaitable[None]] | None = None,
+    ) -> None:
+        """``stored`` waits until ``chain.db`` has a height. No snapshot is written or removed during ``afterwards``."""
         if self.is_writing:
             return
         self.is_writing = True
         height, version, block_id = peer.final_height, peer.final_version, peer.status().final_block
+        if stored is not None:
+            await stored(height)
         began_s = trio.current_time()
         try:
             await trio.to_thread.run_sync(

@@ -47,6 +47,8 @@ __all__ = [
 FORMAT_VERSION: Final = 1
 PRUNED_FORMAT: Final = 2
 """Of a file that does not begin at the genesis (``pruning.py``)."""
+LOGGING_FORMAT: Final = 3
+"""Of a ``votes.db`` whose newest votes may be in the record log (``log_recovery.py``)."""
 CHECKPOINT_PAGES: int = 1000
 """The log is copied into the file when it has grown to this (4 MiB). The crash tests set it small."""
 _PAGE_BYTES: Final = 4_096
@@ -161,11 +163,16 @@ class Connection:
             raise UnknownFormat(
                 f"{self.kind.name} was not written by p2pledger", why=f"its application id is {application_id:#010x}"
             )
-        if version not in (FORMAT_VERSION, PRUNED_FORMAT):
+        is_votes = self.kind.name == VOTES_FILE
+        if not FORMAT_VERSION <= version <= (LOGGING_FORMAT if is_votes else PRUNED_FORMAT):
+            known = f"{FORMAT_VERSION} to {LOGGING_FORMAT}" if is_votes else f"{FORMAT_VERSION} and {PRUNED_FORMAT}"
             raise UnknownFormat(
-                f"{self.kind.name} has format version {version}; {FORMAT_VERSION} and {PRUNED_FORMAT} are known here",
+                f"{self.kind.name} has format version {version}; {known} are known here",
                 hint="Use the version of p2pledger that wrote it",
             )
+
+    def format_version(self) -> int:
+        return int(self.rows("PRAGMA user_version")[0][0])
 
     def close(self) -> None:
         with self.lock:

@@ -11,6 +11,7 @@ from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.storage.database import CHAIN, Connection
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.pruning import number_in
+from p2pledger.storage.record_log import untransferred
 from p2pledger.storage.tables import BATCHES, BLOCKS, CERTIFICATES, FINALS, turn_name
 
 __all__ = ["Finals"]
@@ -20,6 +21,7 @@ class Finals:
     """``chain.db`` of a node that runs. DamagedStore or StorageFailed where it cannot be read."""
 
     def __init__(self, directory: Path, network_id: bytes, node_key: bytes) -> None:
+        self._directory = directory
         self._chain = Connection(directory, CHAIN, read_only=True)
         self._chain.check_owner(network_id, node_key)
 
@@ -30,6 +32,11 @@ class Finals:
         """The height of the newest final block; 0 if there is only the genesis."""
         row = self._chain.row("SELECT max(height) FROM finals")
         return 0 if row is None else row[0] or 0
+
+    def newest_durable(self) -> int:
+        """The same with the record log, whose blocks can be read here after the node's next transfer."""
+        logged = max((entry.final_height for entry in untransferred(self._directory, self._chain)), default=0)
+        return max(logged, self.newest())
 
     def first(self) -> int:
         """The height of the oldest block that is kept."""

@@ -1,4 +1,4 @@
-"""Writes a group of chain records with few SQL statements.
+"""Writes a group of records with few SQL statements.
 
 The overhead of a call exceeds the cost of a small statement in SQLite, so rows are collected by table and written
 together. The result equals that of writing the records in order.
@@ -10,6 +10,7 @@ database, and clears the cache when a group is aborted.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from p2pledger.primitives.chain.records import (
     BatchRecord,
@@ -20,6 +21,7 @@ from p2pledger.primitives.chain.records import (
     ReceiptsRecord,
     Record,
     TurnRecord,
+    VoteRecord,
 )
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.storage.database import Connection
@@ -32,6 +34,7 @@ from p2pledger.storage.tables import (
     OPEN_BATCHES,
     OPEN_BLOCKS,
     RECEIPTS,
+    VOTES,
     Column,
     Table,
     repeated_name,
@@ -43,6 +46,41 @@ from p2pledger.storage.verify import block_of
 __all__ = ["GroupWriter"]
 
 _Row = tuple[Column, ...]
+_PROVISIONAL: Final = (int(VoteKind.NOTARISE), int(VoteKind.NULLIFY))
+"""Kinds of certificates that are not needed once a later view is final."""
+
+
+def contradiction(vote: VoteRecord, before: bytes) -> AssertionError:
+    return AssertionError(
+        f"vote of kind {vote.kind} in view {vote.view} is for {vote.block.hex()}; "
+        f"this node has voted for {before.hex()}"
+    )
+
+
+def write_votes(file: Connection, votes: Sequence[VoteRecord]) -> None:
+    """Inside the caller's transaction. AssertionError if a vote contradicts a stored one, or another of these."""
+    rows = [VOTES.seal(to_u64(vote.view), int(vote.kind), to_u64(vote.epoch), vote.block, vote.data) for vote in votes]
+    if file.insert(VOTES, rows) == len(rows):
+        return
+    for vote, row in zip(votes, rows, strict=True):
+        known = file.row(VOTES.select + "WHERE view = ? AND kind = ? AND epoch = ?", row[:3])
+        before = b"" if known is None else VOTES.open(known)[3]
+        if before != vote.block:
+            raise contradiction(vote, before)
+
+
+def without_superseded(records: Sequence[Record]) -> Sequence[Record]:
+    """Leave out notarisations and nullifications of views below a block that these records make final.
+
+    ``Store.load`` would not return them, and the next ``ForgetRecord`` would delete them.
+    """
+    final = {record.block for record in records if type(record) is FinalRecord}
+    view = max((record.view for record in records if type(record) is BlockRecord and record.id in final), default=0)
+    return [
+        record
+        for record in records
+        if not (type(record) is CertificateRecord and record.view < view and record.kind in _PROVISIONAL)
+    ]
 
 
 class GroupWriter:
@@ -177,5 +215,4 @@ class GroupWriter:
         chain.delete(BLOCKS, old)
         self._open_blocks = {name: row for name, row in self._open_blocks.items() if row[2] >= below}
         # Finalisations stay, also those whose block has not arrived: it is final, only not known here yet.
-        kinds = int(VoteKind.NOTARISE), int(VoteKind.NULLIFY)
-        chain.run("DELETE FROM certificates WHERE kind IN (?, ?) AND view < ?", (*kinds, below))
+        chain.run("DELETE FROM certificates WHERE kind IN (?, ?) AND view < ?", (*_PROVISIONAL, below))

@@ -16,7 +16,7 @@ from typing import Final
 
 from p2pledger.primitives.chain.records import SEAL_KIND
 from p2pledger.primitives.chain.votes import VoteKind
-from p2pledger.storage.database import PRUNED_FORMAT, Connection
+from p2pledger.storage.database import FORMAT_VERSION, PRUNED_FORMAT, Connection
 from p2pledger.storage.tables import BATCHES, BLOCKS, from_u64, repeated_name, to_u64
 from p2pledger.storage.verify import block_of
 
@@ -73,9 +73,14 @@ def delete_votes(votes: Connection, below_view: int) -> None:
     with votes.transaction():
         promise = votes.row("SELECT max(view) FROM votes WHERE kind = ? AND view < ?", (SEAL_KIND, below))
         if votes.run("DELETE FROM votes WHERE view < ?", (promise[0] if promise and promise[0] else below,)):
-            votes.run(f"PRAGMA user_version = {PRUNED_FORMAT}")
+            votes.run(f"PRAGMA user_version = {max(PRUNED_FORMAT, votes.format_version())}")
             votes.set_meta("floor", below)
             _shrink(votes)
+
+
+def mark_complete(votes: Connection) -> None:
+    """Give ``votes.db`` the format of a file that needs no record log. Inside the caller's transaction."""
+    votes.run(f"PRAGMA user_version = {FORMAT_VERSION if votes.meta('floor') is None else PRUNED_FORMAT}")
 
 
 def _can_shrink(file: Connection) -> bool:

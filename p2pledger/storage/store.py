@@ -5,6 +5,7 @@ notarise vote promises that its block and batches are on disk, so they are never
 rest on certificates without which a view may never be left (docs/internals/decisions.md, "How records reach the disk").
 A group that was cut short by a crash was not acknowledged, and nothing was sent that relied on it. After the first
 error of the disk nothing is written any more: whether that write survives is unknown, so the node must stop.
+A running node calls ``append``, which promises the same with one sync of the record log (``writer.py``).
 
 Why two files. Peers give back blocks, batches and certificates; nobody gives back a vote. ``chain.db`` can be deleted
 and synced again. Without ``votes.db`` a node cannot know what it voted, so it may not vote with this key again, and
@@ -18,17 +19,19 @@ the new vote log remembers that:
 
 ``votes.db`` is created first, so that a crash between the two never looks like a lost vote log.
 
-What is checked at start: the tails of both write-ahead logs, the pages of both files, every vote, the newest final
-blocks with everything that belongs to them, and that final blocks form one chain without a gap. The rest is checked
-row by row when it is read, and all of it by ``verify``.
+What is checked at start: the record log, the tails of both write-ahead logs, the pages of both files, every vote, the
+newest final blocks with everything that belongs to them, and that final blocks form one chain without a gap. The rest
+is checked row by row when it is read, and all of it by ``verify``.
 """
 
 from __future__ import annotations
 
+import shutil
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import TracebackType
 from typing import Final
 
@@ -37,6 +40,7 @@ from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
+    FinalRecord,
     ReceiptsRecord,
     Record,
     VoteRecord,
@@ -55,20 +59,23 @@ from p2pledger.storage.database import (
     is_present,
     translated,
 )
-from p2pledger.storage.errors import StorageFailed
+from p2pledger.storage.errors import DamagedStore, StorageFailed
 from p2pledger.storage.files import sync_directory
-from p2pledger.storage.group_commit import GroupWriter
 from p2pledger.storage.lock import DirectoryLock
+from p2pledger.storage.log_recovery import inspect_log, recover_log
+from p2pledger.storage.record_log import untransferred
 from p2pledger.storage.tables import (
     BATCHES,
     BLOCKS,
     CERTIFICATES,
     CHAIN_FILE,
     FINALS,
+    LOG_FILE,
     OPEN_BATCHES,
     OPEN_BLOCKS,
     RECEIPTS,
     VOTES,
+    VOTES_FILE,
     Column,
     damage,
     from_u64,
@@ -76,6 +83,7 @@ from p2pledger.storage.tables import (
     turn_name,
 )
 from p2pledger.storage.verify import Finding, block_of, findings_of
+from p2pledger.storage.writer import Writer
 
 __all__ = ["Recovered", "Store", "StoredBlock", "newest_block_of", "verify_directory"]
 
@@ -157,10 +165,9 @@ class Store:
         self._chain = chain
         self._reader = reader
         self._votes = votes
-        self._writer = GroupWriter(chain)
-        self._committing = threading.Lock()
-        self._failure: P2PLedgerError | None = None
-        self._is_closed = False
+        self._writer = Writer(directory, chain, votes)
+        self._closing = threading.Lock()
+        self._scratch = ExitStack()
         self.directory = directory
         self.notes = notes
         self.knows_votes = may_vote
@@ -200,7 +207,7 @@ class Store:
                     connections[-1].check_owner(network_id, node_key)
             owner = {"network_id": network_id, "node_key": node_key}
             if not has_votes:
-                never_voted = fresh and not has_chain
+                never_voted = fresh and not has_chain and not (directory / LOG_FILE).exists()
                 connections.insert(0, Connection(directory, VOTES_LOG, create=True))
                 connections[0].create({**owner, "may_vote": b"\x01" if never_voted else b"\x00"})
                 sync_directory(directory)
@@ -218,6 +225,7 @@ class Store:
             for connection in (votes, chain):
                 connection.check_pages()
                 connection.empty_log()
+            notes += recover_log(directory, chain, votes)
             may_vote = votes.meta("may_vote") == b"\x01"
             if not may_vote:
                 notes.append(
@@ -241,35 +249,46 @@ class Store:
         """Open the store of a node that does not run, to read it only: also one that nobody can write to.
 
         Nothing in it changes, so ``commit`` fails. DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or
-        StorageFailed, also where a file is missing. ``node_key`` None: whichever node it belongs to.
+        StorageFailed, also where a file is missing. ``node_key`` None: whichever node it belongs to. After a crash
+        the record log is replayed into a copy of both files, in the system's temporary directory.
         """
         lock = DirectoryLock(directory, name, reading=True)
         connections: list[Connection] = []
+        scratch = ExitStack()
         try:
             notes = [note for kind in (VOTES_LOG, CHAIN) if (note := check_log(directory, kind)) is not None]
             for kind in (VOTES_LOG, CHAIN):
                 connections.append(Connection(directory, kind, alone=True))
                 connections[-1].check_owner(network_id, node_key)
             votes, chain = connections
+            tail = inspect_log(directory, votes)
+            if tail.entries or untransferred(directory, chain):
+                copy = scratch.enter_context(_replayed_copy(directory))
+                votes = scratch.enter_context(closing(Connection(copy, VOTES_LOG, alone=True)))
+                chain = scratch.enter_context(closing(Connection(copy, CHAIN, alone=True)))
+                for connection in connections:
+                    connection.close()
+            notes += [tail.note] if tail.note else []
             store = cls(lock, chain, chain, votes, directory, tuple(notes), may_vote=False)
+            store._scratch = scratch
             store._check_votes_are_intact()
             store._check_finals()
         except BaseException:
             for connection in connections:
                 connection.close()
+            scratch.close()
             lock.release()
             raise
         return store
 
     def close(self) -> None:
         """Let go of the files and of the directory. Waits for a commit that is running; again does nothing."""
-        with self._committing:
-            if not self._is_closed:
-                self._is_closed = True
-                self._reader.close()
-                self._chain.close()
-                self._votes.close()
-                self._lock.release()
+        with self._closing, ExitStack() as stack:
+            stack.callback(self._lock.release)
+            stack.push(self._scratch)
+            for connection in (self._votes, self._chain, self._reader):
+                stack.callback(connection.close)
+            self._writer.close()
 
     def __enter__(self) -> Store:
         return self
@@ -334,67 +353,52 @@ class Store:
         Records that are already there change nothing. It is a broken invariant (AssertionError, nothing is written) to
         contradict a vote or a final block, or to call a block final whose parent, bytes or batches are not stored.
         """
-        votes = [record for record in records if isinstance(record, VoteRecord)]
-        chain = [record for record in records if not isinstance(record, VoteRecord)]
-        with self._committing:
-            if self._is_closed:
-                raise StorageFailed("the store is closed", where=str(self.directory))
-            if self._failure is not None:
-                raise StorageFailed("the store failed before", where=str(self.directory), why=str(self._failure))
-            with self._chain.lock, self._votes.lock:
-                try:
-                    if chain:
-                        self._chain.begin()
-                        self._writer.write(chain)
-                    if votes:
-                        self._votes.begin()
-                        self._write_votes(votes)
-                    if chain:
-                        self._chain.end()
-                    if votes:
-                        self._votes.end()
-                except BaseException as error:
-                    if isinstance(error, P2PLedgerError):
-                        self._failure = error
-                    self._chain.undo()
-                    self._votes.undo()
-                    self._writer.forget_all()
-                    raise
+        self._writer.commit(records)
 
-    def _write_votes(self, votes: Sequence[VoteRecord]) -> None:
-        """No vote contradicts a stored one, nor another of the same group."""
-        for vote in votes:
-            row = VOTES.seal(to_u64(vote.view), int(vote.kind), to_u64(vote.epoch), vote.block, vote.data)
-            if self._votes.insert(VOTES, [row]):
-                continue
-            known = self._votes.row(VOTES.select + "WHERE view = ? AND kind = ? AND epoch = ?", row[:3])
-            before = b"" if known is None else _vote(known).block
-            assert before == vote.block, (
-                f"vote of kind {vote.kind} in view {vote.view} is for {vote.block.hex()}; "
-                f"this node has voted for {before.hex()}"
-            )
+    def start_log(self) -> None:
+        """Create the record log for ``append``. Older programs refuse the directory until ``stop_log`` or ``close``."""
+        self._writer.start_log()
+
+    def append(self, records: Sequence[Record]) -> None:
+        """Make a group of records durable, usually with one write and one sync of the record log.
+
+        Errors are those of ``commit``, except that only votes are checked here: a wrong final block fails the transfer.
+        Reads see the records after the next ``transfer`` or ``commit``.
+        """
+        self._writer.append(records)
+
+    def transfer(self) -> None:
+        """Move the appended records into the databases. Appends go on meanwhile."""
+        self._writer.transfer()
+
+    def keep_transferring(self) -> None:
+        """Transfer five times a second, or sooner if the log fills, until the log is stopped. Call it in a thread."""
+        self._writer.keep_transferring()
+
+    def stop_log(self) -> None:
+        """Transfer the record log and remove it, if there is one. StorageFailed if the store has failed."""
+        self._writer.stop_log()
+
+    @property
+    def appended(self) -> int:
+        """How many groups have gone into the record log."""
+        return self._writer.appended
+
+    @property
+    def transferred(self) -> int:
+        """How many of those groups reads can see."""
+        return self._writer.transferred
 
     # Pruning
 
-    @contextmanager
-    def _changing(self) -> Iterator[None]:
-        """In turn with commits. After an error of the disk nothing is written any more, as there."""
-        with self._committing:
-            if self._failure is not None:
-                raise StorageFailed("the store failed before", where=str(self.directory), why=str(self._failure))
-            try:
-                yield
-            except StorageFailed as error:
-                self._failure = error
-                raise
-
     def begin_at(self, height: int, records: Sequence[Record]) -> None:
         """Make the block of a proved snapshot the first one of a store without final blocks, whole or not at all."""
+        self.transfer()
         assert not self.final_height, "a snapshot would leave a gap above the stored blocks"
-        with self._changing(), self._chain.transaction():
+        with self._writer.changing(), self._chain.transaction():
             for table in (BATCHES, BLOCKS, OPEN_BATCHES, OPEN_BLOCKS):  # They may be final below the snapshot.
                 self._chain.run(f"DELETE FROM {table.name}")
-            self._writer.write(records)
+            self._writer.rows.write(records)
             pruning.set_anchor(self._chain, height)
             self._chain.set_meta("joined", to_u64(height))
         self.first_height = self.anchor_height = self.joined_height = height
@@ -403,7 +407,7 @@ class Store:
     def prune(self, below_height: int, anchor_height: int) -> None:
         """Delete one slice of the blocks below a height, and their votes. The caller has proved the anchor."""
         assert below_height <= anchor_height < self.final_height
-        with self._changing():
+        with self._writer.changing():
             with self._reader.lock:  # Nobody finds a row gone before he can learn that it is pruned.
                 self.first_height, view = pruning.delete_blocks(self._chain, below_height, anchor_height)
                 self.anchor_height = anchor_height
@@ -411,7 +415,7 @@ class Store:
 
     def allow_shrinking(self) -> None:
         """Let both files give freed space back from here on. The first call rewrites them; no node may run on them."""
-        with self._committing:
+        with self._writer.changing():
             for file in (self._chain, self._votes):
                 pruning.allow_shrinking(file)
 
@@ -439,7 +443,7 @@ class Store:
 
     @property
     def final_height(self) -> int:
-        """Of the newest final block that is durable; 0 if there is none."""
+        """Of the newest final block that is in ``chain.db``; 0 if there is none."""
         return int(self._reader.rows("SELECT coalesce(max(height), 0) FROM finals")[0][0])
 
     @contextmanager
@@ -586,6 +590,41 @@ class Store:
         yield from findings_of(self._reader)
 
 
+@contextmanager
+def _replayed_copy(directory: Path) -> Iterator[Path]:
+    """A temporary copy of a crashed node's databases, with the records of its log in them."""
+    with ExitStack() as stack:
+        try:
+            copy = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-store-")))
+            for name in (VOTES_FILE, f"{VOTES_FILE}-wal", CHAIN_FILE, f"{CHAIN_FILE}-wal", LOG_FILE):
+                if (directory / name).exists():
+                    shutil.copyfile(directory / name, copy / name)
+        except OSError as error:
+            raise StorageFailed(
+                "the store of a crashed node cannot be copied to replay its record log",
+                where=str(directory),
+                why=error.strerror or str(error),
+                hint="Set TMPDIR to a directory with room for chain.db, or start and stop the node once",
+            ) from error
+        with closing(Connection(copy, CHAIN)) as chain, closing(Connection(copy, VOTES_LOG)) as votes:
+            recover_log(copy, chain, votes)
+        yield copy
+
+
+def _newest_with(
+    chain: Connection, directory: Path, stored: BlockRecord | None, *, is_final: bool
+) -> BlockRecord | None:
+    """The newest final, or not final, among the blocks of the record log and the newest such one in ``chain.db``."""
+    records = [record for entry in untransferred(directory, chain) for record in entry.records()]
+    final = {record.block for record in records if isinstance(record, FinalRecord)}
+    rows = chain.rows(f"{BLOCKS.select}WHERE id IN (SELECT id FROM {OPEN_BLOCKS.name})") if records else []
+    blocks = [*map(_block, rows), *(record for record in records if isinstance(record, BlockRecord))]
+    found = [block for block in blocks if (block.id in final) == is_final]
+    if stored is not None and (is_final or stored.id not in final):
+        found.append(stored)
+    return max(found, key=lambda block: block.height if is_final else block.view, default=None)
+
+
 def newest_block_of(directory: Path, *, name: str, is_final: bool = True) -> bytes | None:
     """The newest final block in a directory that no node has open; None if there is none. Nothing in it changes.
 
@@ -604,7 +643,9 @@ def newest_block_of(directory: Path, *, name: str, is_final: bool = True) -> byt
             final = f"id = (SELECT block FROM {FINALS.name} ORDER BY height DESC LIMIT 1)"
             pending = f"id IN (SELECT id FROM {OPEN_BLOCKS.name}) ORDER BY view DESC LIMIT 1"
             row = connection.row(f"{BLOCKS.select}WHERE {final if is_final else pending}")
-            return None if row is None else _block(row).data
+            stored = None if row is None else _block(row)
+            newest = _newest_with(connection, directory, stored, is_final=is_final)
+            return None if newest is None else newest.data
         finally:
             connection.close()
     finally:
@@ -643,5 +684,11 @@ def _verify_file(directory: Path, kind: FileKind) -> Iterator[Finding]:
         except P2PLedgerError as error:
             yield Finding(kind.name, "", error.what, error.why)
         yield from findings_of(connection)
+        if kind is VOTES_LOG:
+            try:
+                if (tail := inspect_log(directory, connection)).is_lost:
+                    yield Finding(LOG_FILE, "", "", tail.note)
+            except DamagedStore as error:
+                yield Finding(LOG_FILE, "", error.what, error.why)
     finally:
         connection.close()

@@ -54,6 +54,8 @@ _TYPES: Final = frozenset((int, str, bytes))
 
 CHAIN_FILE: Final = "chain.db"
 VOTES_FILE: Final = "votes.db"
+LOG_FILE: Final = "votes.db-records"
+"""The record log. It holds the newest votes, so it is named to be copied and moved with ``votes.db*``."""
 
 
 def to_u64(number: int) -> bytes:

@@ -118,7 +118,7 @@ def height_of(past: Past, at: str, register: bytes = b"") -> int:
     except ValueError as error:
         hint = "Give a height, a day such as 2026-03-02, or a moment such as 2026-03-02T10:00:00Z"
         raise InvalidInput(f"{at[:80]!r} is no moment", why=str(error)[:200], hint=hint, code="bad_at") from None
-    final, until_s = past.finals.newest(), time.monotonic() + _INDEX_WITHIN_S
+    final, until_s = past.finals.newest_durable(), time.monotonic() + _INDEX_WITHIN_S
     while True:
         try:
             return past.moment(*meant, register, final=final).height

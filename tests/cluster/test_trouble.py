@@ -13,7 +13,7 @@ from p2pledger.cluster.processes import NodeFailed
 
 pytestmark = pytest.mark.slow
 
-CANNOT_WRITE = r"(chain|votes)\.db cannot be read or written"
+CANNOT_WRITE = r"(chain|votes)\.db(-records)? cannot be read or written"
 GIFT = ("broker-1", "broker-2", "CND100000017@CSDC", 1)
 
 

@@ -213,7 +213,8 @@ def test_unknown_formats_are_refused_by_name(tmp_path: Path, file: str) -> None:
     with sqlite3.connect(tmp_path / file) as database:
         database.execute("PRAGMA user_version = 7")
     database.close()
-    with pytest.raises(UnknownFormat, match=f"{file} has format version 7; 1 and 2 are known here"):
+    known = "1 to 3" if file == "votes.db" else "1 and 2"
+    with pytest.raises(UnknownFormat, match=f"{file} has format version 7; {known} are known here"):
         open_store(tmp_path)
     with sqlite3.connect(tmp_path / file) as database:
         database.execute("PRAGMA application_id = 1234")

@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from hashlib import sha256
 from pathlib import Path
 
@@ -27,7 +28,7 @@ from p2pledger.primitives.chain.records import (
     VoteRecord,
 )
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.storage import database
+from p2pledger.storage import database, record_log
 from p2pledger.storage.files import remove_durably, write_durably
 from p2pledger.storage.index import Index
 from p2pledger.storage.snapshots import Snapshots
@@ -37,6 +38,7 @@ NETWORK = b"network1"
 NODE = b"\x11" * 32
 GENESIS = b"\x22" * 32
 NOTARISE, NULLIFY, FINALISE = 1, 2, 3
+APPENDED_BYTES = 6_000
 
 
 REPOSITORY = Path(__file__).resolve().parent.parent.parent
@@ -190,6 +192,47 @@ def run_commits(directory: Path, count: int) -> None:
         while count == 0 or len(chain.blocks) < count:
             store.commit(chain.group())
             os.write(1, b"%d\n" % len(chain.blocks))
+
+
+SMALL_LOG_BYTES = 48 * record_log.PAGE_BYTES
+"""The ring comes round within thirty groups, and the largest of them bypass it."""
+
+
+def run_appends(directory: Path, count: int) -> None:
+    """Append groups to the record log, and transfer them now and then."""
+    database.CHECKPOINT_PAGES, record_log.LOG_BYTES = 64, SMALL_LOG_BYTES
+    with open_store(directory) as store:
+        store.start_log()
+        chain = Chain(APPENDED_BYTES)
+        while len(chain.blocks) < count:
+            store.append(chain.group())
+            os.write(1, b"%d\n" % len(chain.blocks))
+            if len(chain.blocks) % 7 == 0:
+                store.transfer()
+
+
+def run_recovery(directory: Path, _: int) -> None:
+    open_store(directory).close()
+
+
+def run_appends_until_full(directory: Path, limit_bytes: int) -> None:
+    """Append while a thread transfers, until no file may grow any more. Say that error, and the one of stopping."""
+    record_log.LOG_BYTES = SMALL_LOG_BYTES
+    resource.setrlimit(resource.RLIMIT_FSIZE, (limit_bytes, limit_bytes))
+    with open_store(directory) as store, ThreadPoolExecutor(1) as pool:
+        store.start_log()
+        pool.submit(store.keep_transferring)
+        chain = Chain(3_000)
+        try:
+            while True:
+                store.append(chain.group())
+                os.write(1, b"%d\n" % len(chain.blocks))
+        except P2PLedgerError as error:
+            os.write(1, b"%s\n" % error.code.encode())
+        try:
+            store.stop_log()
+        except P2PLedgerError as error:
+            os.write(1, b"%s\n" % error.code.encode())
 
 
 def run_commits_and_die(directory: Path, count: int) -> None:

@@ -92,7 +92,7 @@ class Past:
 
     def catch_up(self, within_s: float) -> int:
         """Wait until the index reaches the height that is final now, or the time is over. Return that height."""
-        final, until_s = self.finals.newest(), time.monotonic() + within_s
+        final, until_s = self.finals.newest_durable(), time.monotonic() + within_s
         while self.index.height < final and time.monotonic() < until_s:
             time.sleep(0.02)
         return final
@@ -148,8 +148,13 @@ class Past:
         height = min(newest, number if kind == "height" else max(0, index.height_at(asked_ms)))
         self.require_state(max(height, 0))
         if height == newest < final:
-            above = Block.decode(self.finals.block(newest + 1)).header
-            if number > newest if kind == "height" else asked_ms >= above.time_ms:
+            if kind == "height":
+                is_above = number > newest
+            elif self.finals.newest() > newest:
+                is_above = asked_ms >= Block.decode(self.finals.block(newest + 1)).header.time_ms
+            else:  # The next block is still in the record log.
+                is_above = asked_ms >= (index.time_at(newest) or 0)
+            if is_above:
                 raise NotKept(newest, f"the index has reached height {newest} of {final}, and that block is above it")
         return Moment(height, index.block_at(height) or b"", index.time_at(height) or 0, asked_ms, calendar)
 

@@ -176,7 +176,7 @@ class Service:
 
     async def _status(self, reader: Identity, fields: Fields) -> IndexStatus:
         index = self._index
-        return IndexStatus(index.height, index.block, self._finals.newest(), index.size_bytes)
+        return IndexStatus(index.height, index.block, self._finals.newest_durable(), index.size_bytes)
 
     async def _outcomes(self, reader: Identity, fields: Fields) -> OutcomesAnswer:
         ids = fields.binaries("transactions", most=MOST_OUTCOMES)
@@ -193,7 +193,7 @@ class Service:
 
     async def _moment(self, reader: Identity, fields: Fields) -> Moment:
         kind, number = fields.text("kind", most=8), fields.integer("number", most=2**62)
-        register, final = fields.binary("register", most=4), self._finals.newest()
+        register, final = fields.binary("register", most=4), self._finals.newest_durable()
         if kind not in ("height", "time", "day"):
             raise PeerFault(f"a moment is a height, a time or a day, and not {kind!r}", code="malformed")
         await self._reach(number if kind == "height" else final)
