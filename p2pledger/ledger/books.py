@@ -241,9 +241,9 @@ class Books:
             if (row := _row_of(kind, journal[key])) is not None:
                 yield key, row
 
-    def is_empty(self, table: Table) -> bool:
-        """Whether a table has no rows, and this transaction has touched none. Where it has, ask ``rows``."""
-        return not self._journal.get(table) and not self._state.scan(table, limit=1)
+    def is_empty(self, table: Table, prefix: bytes = b"") -> bool:
+        """Whether a table has no rows with this prefix, and these books have not written to it. Else ask ``rows``."""
+        return not self._journal.get(table) and not self._state.scan(table, prefix, None, 1)
 
     def mark(self) -> Mark:
         """What has been written so far, for ``back_to``: due work tries, and takes back what cannot be."""
@@ -268,7 +268,8 @@ class Books:
 
     def post(self, branch: core.Branch) -> None:
         """Write the journal to the state, all of it or nothing, and report its dealings. The books are done then."""
-        self.encode_rows()
+        if self._journal:
+            self.encode_rows()
         for table, journal in self._journal.items():
             if table in _DEALINGS:
                 self.told += [Written(table, key) for key in journal]

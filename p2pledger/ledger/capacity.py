@@ -19,9 +19,10 @@ from typing import Final
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.holders import MOST_COUNTED
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
-from p2pledger.ledger.parameters_in_force import capacity_terms, parameters_in_force
+from p2pledger.ledger.parameters_in_force import CapacityTerms, in_force
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Holding
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.work import LEGS_INCLUDED
 from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Affirm, Cancel, LockInstruction, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -58,7 +59,11 @@ class BlockLimits:
 
 def block_limits(state: Readable) -> BlockLimits:
     """The limits of the block above this state. Elastic capacity scales work with bytes: either may be what binds."""
-    parameters, terms = parameters_in_force(state), capacity_terms(state)
+    return limits_under(*in_force(state))
+
+
+def limits_under(parameters: Parameters, terms: CapacityTerms) -> BlockLimits:
+    """Return the limits of a block that these values govern."""
     work = terms.block_work
     if terms.elastic:
         work = max(1, work * parameters.block_bytes // terms.elastic_max_bytes)

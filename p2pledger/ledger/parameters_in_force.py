@@ -13,11 +13,12 @@ A change is judged only by the conditions that it touches: a genesis may be bold
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass, fields, replace
+from dataclasses import asdict, dataclass, fields
 from functools import lru_cache
 from types import MappingProxyType
 from typing import Final
 
+from p2pledger import core
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
@@ -70,7 +71,8 @@ KEYS: Final[Mapping[str, bytes]] = MappingProxyType(
 )
 """Name of a parameter -> its key in table PARAMETERS."""
 
-_NOTHING_VOTED: Final = CapacityTerms()
+_MAX_CACHED: Final = 16
+_BY_ROOT: Final[dict[bytes, tuple[Parameters, CapacityTerms]]] = {}
 _MOST_BLOCK_BYTES: Final = 64 * 1_048_576
 _BYTES_PER_MS: Final = 49_152
 """Bytes of plain trades that the core executes in a millisecond, over a million accounts."""
@@ -109,21 +111,34 @@ _OF_SIMPLEX: Final = ("view_timeout_ms", "view_timeout_cap_ms", "block_interval_
 
 def parameters_in_force(state: Readable) -> Parameters:
     """The parameters that govern the block above this state."""
-    return _decoded(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))[0]
+    return in_force(state)[0]
 
 
 def capacity_terms(state: Readable) -> CapacityTerms:
     """The terms that govern the block above this state."""
-    if not state.scan(Table.PARAMETERS, KEYS["block_work"][:1], limit=1):  # This is asked several times a block.
-        return _NOTHING_VOTED
-    return _decoded(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))[1]
+    return in_force(state)[1]
+
+
+def in_force(state: Readable) -> tuple[Parameters, CapacityTerms]:
+    """Return both sets of values. A node asks several times a block, so they are cached by the table's root."""
+    # The root of a branch would have to be computed first.
+    root = state.table_root(Table.PARAMETERS) if isinstance(state, core.Version) else None
+    if root is not None and (known := _BY_ROOT.get(root)):
+        return known
+    known = _decoded(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))
+    if root is not None:
+        if len(_BY_ROOT) >= _MAX_CACHED:
+            _BY_ROOT.clear()
+        _BY_ROOT[root] = known
+    return known
 
 
 def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chainspec:
     """The chainspec of a genesis, with the parameters that govern the block above this state."""
     if not Gate.VOTED_PARAMETERS.applies(rules_version):
         return spec
-    return replace(spec, parameters=parameters_in_force(state))
+    parameters = in_force(state)[0]
+    return Chainspec(spec.engine, spec.genesis_time_ms, parameters, spec.network_id, spec.faults, spec.profile)
 
 
 def settings(books: Books) -> dict[str, int]:
@@ -132,7 +147,7 @@ def settings(books: Books) -> dict[str, int]:
     return asdict(parameters) | asdict(terms)
 
 
-@lru_cache(maxsize=16)
+@lru_cache(maxsize=_MAX_CACHED)
 def _decoded(rows: tuple[tuple[bytes, bytes], ...]) -> tuple[Parameters, CapacityTerms]:
     stored = dict(rows)
     return _split({name: ParameterRow.decode(stored[key]).value for name, key in KEYS.items() if key in stored})

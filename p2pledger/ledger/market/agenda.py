@@ -30,7 +30,7 @@ from p2pledger.ledger.market.features.corporate_actions.record_dates import deta
 from p2pledger.ledger.market.features.faults.parties import parties_of
 from p2pledger.ledger.market.features.governance import progress
 from p2pledger.ledger.market.features.settlement.agreement import schedule_reindexing
-from p2pledger.ledger.market.holdings.backlog import note_block
+from p2pledger.ledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.ledger.market.holdings.due import DueItem, Parked, next_due_ms, park
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -69,7 +69,10 @@ def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -
     books.post(branch)
     budget = place.spec.parameters.due_per_block
     spent = 0
-    first_due_ms = next_due_ms(branch) if place.has(Gate.NO_FAULT_NO_PENALTY) else None
+    first_due_ms = next_due_ms(branch)
+    is_idle = first_due_ms is None or first_due_ms > place.time_ms
+    if is_idle and not run.told and not run.dropped and not run.faults and backlog_of(books) is None:
+        return NOTHING_DUE
     while spent < budget:
         if in_bulk:
             cost, settled = branch.settle_due(place.height, place.time_ms, budget - spent, place.rules_version)

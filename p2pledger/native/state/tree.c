@@ -56,6 +56,9 @@ struct p2l_state {
     struct p2l_node *tops[P2L_TABLES];
     uint64_t counts[P2L_TABLES];
     uint8_t widths[P2L_TABLES];
+    /* The tree over the tables as of the last p2l_state_hash, so that only the paths of changed tables are hashed again.
+     * Node 1 is the root, node i has the children 2i and 2i + 1, and table t is leaf P2L_TABLES + t. */
+    uint8_t has_summit, table_roots[P2L_TABLES][32], summit[2 * P2L_TABLES][32];
     struct p2l_store store;
 };
 
@@ -998,6 +1001,25 @@ static void gaps_fill_one_by_one(struct p2l_node *top)
     }
 }
 
+static void summit_update(struct p2l_state *state)
+{
+    uint8_t changed[2 * P2L_TABLES] = {0}, root[32];
+    for (unsigned table = 0; table < P2L_TABLES; table++) {
+        p2l_state_table_root(state, table, root);
+        if (state->has_summit && memcmp(root, state->table_roots[table], 32) == 0)
+            continue;
+        memcpy(state->table_roots[table], root, 32);
+        p2l_merkle_leaf(root, 32, state->summit[P2L_TABLES + table]);
+        changed[P2L_TABLES + table] = 1;
+    }
+    for (unsigned node = P2L_TABLES - 1; node > 0; node--) {
+        changed[node] = changed[2 * node] | changed[2 * node + 1];
+        if (changed[node])
+            p2l_merkle_node(state->summit[2 * node], state->summit[2 * node + 1], state->summit[node]);
+    }
+    state->has_summit = 1;
+}
+
 void p2l_state_hash(struct p2l_state *state)
 {
     for (unsigned table = 0; table < P2L_TABLES; table++) {
@@ -1005,6 +1027,7 @@ void p2l_state_hash(struct p2l_state *state)
         if (top != NULL && !top->hashed && !gaps_fill(top, table))
             gaps_fill_one_by_one(top);
     }
+    summit_update(state);
     p2l_store_empty(&state->store);
 }
 
@@ -1022,35 +1045,20 @@ int p2l_state_differs(const struct p2l_state *one, const struct p2l_state *other
     return top != other_top && (top == NULL || other_top == NULL || memcmp(top->hash, other_top->hash, 32) != 0);
 }
 
-static void table_hashes(const struct p2l_state *state, uint8_t hashes[P2L_TABLES][32])
-{
-    for (unsigned table = 0; table < P2L_TABLES; table++) {
-        uint8_t root[32];
-        p2l_state_table_root(state, table, root);
-        p2l_merkle_leaf(root, 32, hashes[table]);
-    }
-}
-
 void p2l_state_root(const struct p2l_state *state, uint8_t root[32])
 {
-    uint8_t hashes[P2L_TABLES][32];
-    table_hashes(state, hashes);
-    for (int count = P2L_TABLES; count > 1; count /= 2)
-        for (int i = 0; i < count; i += 2)
-            p2l_merkle_node(hashes[i], hashes[i + 1], hashes[i / 2]);
-    memcpy(root, hashes[0], 32);
+    memcpy(root, state->summit[1], 32);
 }
 
 /* Proofs -------------------------------------------------------------------------------------------------------- */
 
 void p2l_state_prove(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_proof *proof)
 {
-    uint8_t hashes[P2L_TABLES][32];
     const struct p2l_node *node = state->tops[table];
     size_t width = state->widths[table];
 
-    table_hashes(state, hashes);
-    p2l_merkle_path(&hashes[0][0], P2L_TABLES, table, &proof->tables[0][0]);
+    for (unsigned at = P2L_TABLES + table, height = 0; at > 1; at /= 2)
+        memcpy(proof->tables[height++], state->summit[at ^ 1], 32);
     memset(&proof->leaf_key, 0, sizeof proof->leaf_key);
     memset(&proof->leaf_value, 0, sizeof proof->leaf_value);
     proof->path_count = 0;

@@ -43,14 +43,17 @@ class Backlog(PartRow):
     pauses: tuple[Pause, ...] = ()
 
 
+_KEY: Final = Backlog.key()
+
+
 def backlog_of(books: Books) -> Backlog | None:
-    return books.row(Backlog, Backlog.key())
+    return books.row(Backlog, _KEY)
 
 
 def start_backlog(books: Books, place: BlockContext) -> None:
     """Record that overdue tasks wait although this block was made."""
     if backlog_of(books) is None:
-        books.put(Backlog, Backlog.key(), Backlog(place.time_ms, place.time_ms))
+        books.put(Backlog, _KEY, Backlog(place.time_ms, place.time_ms))
 
 
 def note_block(books: Books, place: BlockContext, first_due_ms: int, next_due_ms: int | None) -> None:
@@ -58,7 +61,7 @@ def note_block(books: Books, place: BlockContext, first_due_ms: int, next_due_ms
     row = backlog_of(books)
     if next_due_ms is None or next_due_ms > place.time_ms:
         if row is not None:
-            books.put(Backlog, Backlog.key(), None)
+            books.put(Backlog, _KEY, None)
         return
     row = row or Backlog(place.time_ms, min(first_due_ms, place.time_ms))
     pauses = [
@@ -67,7 +70,7 @@ def note_block(books: Books, place: BlockContext, first_due_ms: int, next_due_ms
         if each.end_ms - max(each.start_ms, next_due_ms) > MIN_PAUSE_MS
     ]
     pauses.sort(key=lambda each: each.start_ms - each.end_ms)
-    books.put(Backlog, Backlog.key(), replace(row, last_ms=place.time_ms, pauses=tuple(pauses[:_MAX_PAUSES])))
+    books.put(Backlog, _KEY, replace(row, last_ms=place.time_ms, pauses=tuple(pauses[:_MAX_PAUSES])))
 
 
 def pauses_since(books: Books, place: BlockContext, due_ms: int, limit_ms: int) -> list[Pause]:

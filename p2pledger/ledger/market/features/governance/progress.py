@@ -38,6 +38,8 @@ __all__ = ["advance_proposals", "count_votes", "require_powers", "wake"]
 
 _MOST_STEPS: Final = 8
 """Timers of each kind that one block serves. The others follow in the next."""
+_BY_HEIGHT: Final = HeightRow.prefix()
+_BY_TIME: Final = TimerRow.prefix()
 
 
 def wake(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -47,7 +49,7 @@ def wake(books: Books, place: BlockContext, reference: bytes) -> int:
 
 def advance_proposals(books: Books, place: BlockContext) -> None:
     """At the start of a block: ends the votes whose deadline has come, and enacts what has waited long enough."""
-    if books.is_empty(Table.GOVERNANCE):
+    if books.is_empty(Table.GOVERNANCE, _BY_HEIGHT) and books.is_empty(Table.GOVERNANCE, _BY_TIME):
         return
     for timer in reached_timers(books, place):
         advance_timer(books, place, timer)

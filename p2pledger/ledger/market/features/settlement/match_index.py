@@ -223,5 +223,5 @@ def _most_similar(mine: Statement, rows: Iterator[_Row]) -> tuple[bytes, str] | 
 
 def first_unindexed(books: Books) -> _Row | None:
     """Return the first row that an earlier rules version wrote, if one is left."""
-    first = next(books.rows(Statement), None)
+    first = None if books.is_empty(Statement.table) else next(books.rows(Statement), None)
     return None if first is None or first[0].startswith(MARKER) else first

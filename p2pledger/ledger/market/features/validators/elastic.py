@@ -21,8 +21,8 @@ from typing import ClassVar, Final
 
 from p2pledger import core
 from p2pledger.ledger.books import Books, Readable
-from p2pledger.ledger.capacity import block_limits
-from p2pledger.ledger.parameters_in_force import KEYS, CapacityTerms, capacity_terms
+from p2pledger.ledger.capacity import limits_under
+from p2pledger.ledger.parameters_in_force import KEYS, CapacityTerms, in_force
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import ParameterRow, PartRow, Table
 from p2pledger.primitives.chain.capacity import AttestLatency
@@ -163,12 +163,15 @@ def decide(terms: CapacityTerms, size_bytes: int, period: Period, latency_ms: in
 
 def count_block(parent: Readable, branch: core.Branch, place: BlockContext, size_bytes: int, work: int) -> None:
     """At the end of a block: counts it, and ends the period if its time is over."""
-    before, terms = capacity_terms(parent), capacity_terms(branch)
-    if not before.elastic and not terms.elastic:
+    before = in_force(parent)
+    if not before[1].elastic and branch.get(Table.PARAMETERS, KEYS["elastic"]) is None:
         return
-    books, limits = Books(branch), block_limits(parent)
+    parameters, terms = in_force(branch)
+    if not before[1].elastic and not terms.elastic:
+        return
+    books, limits = Books(branch), limits_under(*before)
     old, fresh = period_of(books), Period(place.height, place.time_ms)
-    if not old.height or (terms, block_limits(branch)) != (before, limits):
+    if not old.height or terms != before[1] or limits_under(parameters, terms) != limits:
         # A vote has changed the capacity, so what was measured says nothing any more.
         _begin(books, fresh if terms.elastic else None)
     else:
