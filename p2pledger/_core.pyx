@@ -125,6 +125,7 @@ cdef extern from "p2l.h" nogil:
     void p2l_columns_free(p2l_columns *columns)
     int p2l_batch_scan(p2l_columns *columns, const uint8_t *network, const p2l_limits *limits)
     enum: P2L_COSTS
+    int p2l_is_simple(const p2l_row *row)
     uint64_t p2l_columns_work(const p2l_columns *columns, size_t index, const uint8_t *costs)
     void p2l_columns_root(const p2l_columns *columns, uint8_t *root)
     int p2l_columns_verify(const p2l_columns **all, size_t number, uint8_t *flags)
@@ -193,6 +194,7 @@ cdef extern from "p2l.h" nogil:
         uint64_t time_ms
         uint64_t rules_version
         int judges_rules
+        int surcharges
     struct p2l_moved:
         uint64_t cost
         uint8_t *movements
@@ -631,9 +633,16 @@ cdef class Columns:
 
     def work(self, costs):
         """The work of each transaction, by a table of costs."""
-        cdef bytes table = as_width(costs, P2L_COSTS, "costs")
+        cdef bytes table = as_bytes(costs, "costs")
+        if len(table) != 2 * P2L_COSTS:
+            table = as_width(table, P2L_COSTS, "costs")
+        cdef const uint8_t *usual = pointer(table)
+        cdef const uint8_t *simple = usual + len(table) - P2L_COSTS
         cdef size_t i
-        return [p2l_columns_work(&self.native, i, pointer(table)) for i in range(self.native.count)]
+        return [
+            p2l_columns_work(&self.native, i, simple if p2l_is_simple(&self.native.rows[i]) else usual)
+            for i in range(self.native.count)
+        ]
 
     def transactions_root(self):
         """The RFC 9162 root over the bytes of the signed transactions: 32 bytes."""
@@ -1384,7 +1393,9 @@ cdef class Branch(_State):
         """What moved when transactions of the last execute_plain settled instructions and took offers."""
         return self._dealings_moved
 
-    def execute_plain(self, columns, start, height, replay_window, fee, codes, time_ms=None, rules_version=1):
+    def execute_plain(
+        self, columns, start, height, replay_window, fee, codes, time_ms=None, rules_version=1, surcharges=0
+    ):
         """Executes the maximal run of transactions of the bulk path from index `start`; returns the first that it cannot
         decide."""
         cdef p2l_state *state = self.enter()
@@ -1411,6 +1422,7 @@ cdef class Branch(_State):
             place.time_ms = 0 if time_ms is None else as_uint64(time_ms, "time_ms")
             place.judges_rules = time_ms is not None
             place.rules_version = as_uint64(rules_version, "rules_version")
+            place.surcharges = as_index(surcharges, 3, "surcharges")
             if not isinstance(codes, bytearray):
                 raise TypeError(f"codes must be a bytearray, not {type(codes).__name__}")
             PyObject_GetBuffer(codes, &view, PyBUF_WRITABLE)

@@ -203,6 +203,20 @@ def _apply(overlay: _Overlay, operation: tuple[int, bytes, bytes, bytes, int], i
         source[0] += amount
 
 
+def meets_flags(tables: Tables, data: bytes, row: Row) -> bool:
+    """Whether the payer of a plain transaction, or an account or asset that it names, has flags or cannot be read."""
+    named = [(TABLE_ACCOUNTS, row.fee_payer, 3)]
+    for _, account, other, asset, _ in bulk_operations(data, row):
+        named += [(TABLE_ACCOUNTS, account, 3), (TABLE_ACCOUNTS, other, 3), (TABLE_ASSETS, asset, 8)]
+    try:
+        for table, key, fields in named:
+            if (value := tables.get(table, key)) is not None:
+                _plain_head(value, fields)
+    except Undecided:
+        return True
+    return False
+
+
 def execute_transaction(
     tables: Tables, data: bytes, row: Row, height: int, replay_window: int, fee: int, room: int
 ) -> tuple[int, int, int]:

@@ -19,6 +19,7 @@ OBJECT_TAG = b"p2pl.ob1"
 
 PLAIN = frozenset({1, 2, 3})
 """Transfer, lock and release."""
+SIMPLE_OPERATIONS = 64
 ALONE = frozenset({56, 58})
 """Settle and take an offer, which the compiled core does if nothing else is in the transaction."""
 OF_INSTRUCTIONS = frozenset({50, 52, 56})
@@ -46,6 +47,11 @@ class Row:
     rules_version: int
     public_keys: bytes
     signatures: bytes
+
+    @property
+    def is_simple(self) -> bool:
+        """See primitives/chain/work.py."""
+        return self.plain and self.operation_count <= SIMPLE_OPERATIONS
 
 
 def bulk_operations(data: bytes, row: Row) -> list[tuple[int, bytes, bytes, bytes, int]]:
@@ -164,11 +170,16 @@ class Columns:
         """The work of each transaction, by a table of costs.
 
         costs: for each of 256 codes two big-endian numbers of 4 bytes, the cost of an operation and of each of its
-        bytes. Code 0 stands for the signed transaction itself.
+        bytes. Code 0 stands for the signed transaction itself. A second such table may follow, for simple transactions.
         """
-        table = list(struct.iter_unpack(">II", as_width(costs, 256 * 8, "costs")))
+        given = as_bytes(costs, "costs")
+        if len(given) != 2 * 256 * 8:
+            given = as_width(given, 256 * 8, "costs")
+        tables = list(struct.iter_unpack(">II", given))
+        usual, simple = tables[:256], tables[-256:]
         works = []
         for row in self._rows:
+            table = simple if row.is_simple else usual
             reader, sizes = Reader(self.data, row.operations_at, row.end), [(0, row.end - row.start)]
             for _ in range(row.operation_count):
                 start = reader.position

@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Self
 
 from p2pledger._reference.arguments import as_bytes, as_index, as_limit, as_uint64, as_width
-from p2pledger._reference.execute import PLAIN_WIDTHS, TABLE_NATIVE, Undecided, execute_transaction
+from p2pledger._reference.execute import PLAIN_WIDTHS, TABLE_NATIVE, Undecided, execute_transaction, meets_flags
 from p2pledger._reference.pretrade import check_trades
 from p2pledger._reference.scan import Columns
 from p2pledger._reference.tree import Tables, differences
@@ -277,6 +277,7 @@ class Branch:
         codes: bytearray,
         time_ms: int | None = None,
         rules_version: int = 1,
+        surcharges: int = 0,
     ) -> int:
         """Executes the maximal run of plain transactions from index `start` by the protocol's rules.
 
@@ -289,6 +290,10 @@ class Branch:
 
         With the time of the block the compiled core goes on where rules of the market are in nobody's way: through
         standing offers, and assets with rules about holders or permissions. This one leaves all of them to the rules.
+
+        `surcharges` is 0 where there are none, 1 while their budget lasts and 2 once it is spent
+        (ledger/surcharges.py). No core decides a transaction that bears one. With 2 the compiled core also answers
+        `block_full` where the rules would.
         """
         with self._owned() as tables:
             if not isinstance(columns, Columns):
@@ -299,6 +304,7 @@ class Branch:
             if time_ms is not None:
                 as_uint64(time_ms, "time_ms")
             rules = as_uint64(rules_version, "rules_version")
+            has_surcharges = as_index(surcharges, 3, "surcharges") != 0
             if not isinstance(codes, bytearray):
                 raise TypeError(f"codes must be a bytearray, not {type(codes).__name__}")
             if len(codes) < 4 * columns.count:
@@ -310,6 +316,8 @@ class Branch:
             for i in range(first, columns.count):
                 row = columns._rows[i]
                 if not row.plain or row.rules_version > rules:
+                    return i
+                if has_surcharges and row.is_simple and meets_flags(tables, columns.data, row):
                     return i
                 try:
                     code, operation, paid = execute_transaction(tables, columns.data, row, at_height, window, due, room)

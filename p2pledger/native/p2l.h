@@ -100,6 +100,13 @@ struct p2l_row {
     uint32_t rules_version; /* the first that knows all of its operations */
 };
 
+/* A simple transaction (primitives/chain/work.py) has at most so many operations, all of them plain. */
+enum { P2L_SIMPLE_OPERATIONS = 64 };
+static inline int p2l_is_simple(const struct p2l_row *row)
+{
+    return row->plain && row->operation_count <= P2L_SIMPLE_OPERATIONS;
+}
+
 /* One row per transaction, and its signatures. `data` belongs to the caller and must outlive the columns. */
 struct p2l_columns {
     const uint8_t *data;
@@ -224,7 +231,9 @@ struct p2l_place {
     uint64_t time_ms;
     uint64_t rules_version; /* of the block; compare it with a GATE_ of numbers.h */
     int judges_rules; /* whether the time is known, and rules of the market are judged where they can be */
+    int surcharges;   /* what becomes of a simple transaction that may bear one (ledger/surcharges.py) */
 };
+enum { P2L_SURCHARGES_OFF, P2L_SURCHARGES_OPEN, P2L_SURCHARGES_SPENT };
 /* Which transaction wrote which instruction or offer: of each write P2L_WRITTEN bytes, the big-endian index in the columns, the
  * table and the identifier. */
 enum { P2L_WRITTEN = 4 + 1 + 32 };

@@ -14,7 +14,10 @@
  *
  * Where the time of the block is known, offers and assets with rules about holders or permissions are judged as well
  * (conditions.c), and instructions enter and settle (trades.h), as in ledger/market/. What a rule of the market refuses is left
- * undecided: Python names the rule. */
+ * undecided: Python names the rule.
+ *
+ * Where work is counted, a simple transaction that meets flags may bear a surcharge (ledger/surcharges.py). Python counts those, so
+ * this path leaves it each transaction that bears one. Once the budget is spent, it answers block_full itself. */
 
 #include "allocator.h"
 #include "market/assets.h"
@@ -496,6 +499,58 @@ static void decide(uint8_t code[4], int reason, unsigned operation)
     code[3] = (uint8_t)operation;
 }
 
+/* As `Guarding` in ledger/surcharges.py. A row that cannot be read is for Python to judge. */
+enum guarding { UNGUARDED, RULED, GUARDED, UNREADABLE };
+
+static enum guarding account_guarding(const struct p2l_search *account)
+{
+    struct p2l_reader reader;
+    uint64_t flags;
+    if (account->value.data == NULL)
+        return UNGUARDED;
+    reader = p2l_reader_over(account->value);
+    if (!p2l_read_versioned(&reader, 3) || !p2l_read_uint(&reader, &flags))
+        return UNREADABLE;
+    return flags != 0 ? GUARDED : UNGUARDED;
+}
+
+static enum guarding asset_guarding(const struct p2l_asset *asset)
+{
+    if (!asset->is_there)
+        return UNGUARDED;
+    if (!asset->is_readable)
+        return UNREADABLE;
+    return asset->flags & ~(uint64_t)P2L_ASSET_JUDGED ? GUARDED : asset->flags != 0 ? RULED : UNGUARDED;
+}
+
+static enum guarding stricter(enum guarding one, enum guarding other)
+{
+    return one > other ? one : other;
+}
+
+/* Of a simple transaction: the strictest among its payer, and the accounts and assets that its operations name. */
+static enum guarding guarding_of(struct execution *execution, const struct step *step, uint32_t operation_count)
+{
+    const struct window *window = &execution->window;
+    enum guarding found = account_guarding(&window->accounts[step->payer_at]);
+    for (uint32_t i = 0; i < operation_count; i++) {
+        const struct operation *operation = &window->operations[step->operations_at + i];
+        found = stricter(found, account_guarding(&window->accounts[operation->account_at]));
+        found = stricter(found, account_guarding(&window->accounts[operation->other_at]));
+        found = stricter(found, asset_guarding(p2l_asset_find(&execution->assets, execution->state, operation->asset)));
+    }
+    return found;
+}
+
+/* Refuses a transaction before rule 6, unless Python has to count the refusal. */
+static int refuse(uint8_t code[4], int reason, unsigned operation, enum guarding guarding)
+{
+    if (reason == UNDECIDED || guarding != UNGUARDED)
+        return UNDECIDED;
+    decide(code, reason, operation);
+    return P2L_OK;
+}
+
 /* One transaction of the window. P2L_OK: decided, and its code written. */
 static int execute_one(struct execution *execution, size_t start, size_t index, uint8_t code[4])
 {
@@ -510,6 +565,16 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     size_t moved;
     int reason;
     uint32_t i, checked = step->payer_at;
+    enum guarding guarding = UNGUARDED;
+
+    if (execution->place->surcharges != P2L_SURCHARGES_OFF && p2l_is_simple(row))
+        guarding = guarding_of(execution, step, row->operation_count);
+    if ((guarding == RULED || guarding == GUARDED) && execution->place->surcharges == P2L_SURCHARGES_SPENT) {
+        decide(code, P2L_REASON_BLOCK_FULL, WHOLE_TRANSACTION);
+        return P2L_OK;
+    }
+    if (guarding > RULED)
+        return UNDECIDED;
 
     /* Rules 1 to 3 */
     if (row->valid_until < execution->place->height)
@@ -522,23 +587,15 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         reason = P2L_REASON_FEE_TOO_LOW;
     else /* Rule 4: the payer of the fee, then the debited side of every operation */
         reason = check_authority(&window->accounts[step->payer_at], signers, row->signature_count);
-    if (reason == UNDECIDED)
-        return UNDECIDED;
-    if (reason != P2L_REASON_OK) {
-        decide(code, reason, WHOLE_TRANSACTION);
-        return P2L_OK;
-    }
+    if (reason != P2L_REASON_OK)
+        return refuse(code, reason, WHOLE_TRANSACTION, guarding);
     for (i = 0; i < row->operation_count; i++) {
         uint32_t debited = operations[i].number == RELEASE ? operations[i].other_at : operations[i].account_at;
         if (debited == checked)
             continue;
         reason = check_authority(&window->accounts[debited], signers, row->signature_count);
-        if (reason == UNDECIDED)
-            return UNDECIDED;
-        if (reason != P2L_REASON_OK) {
-            decide(code, reason, i);
-            return P2L_OK;
-        }
+        if (reason != P2L_REASON_OK)
+            return refuse(code, reason, i, guarding);
         checked = debited;
     }
 
@@ -548,10 +605,8 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         payer = p2l_books_read(&execution->books, step->payer_row);
         if (payer == NULL || execution->collected > UINT64_MAX - due)
             return UNDECIDED;
-        if (payer->amounts[0] < due) {
-            decide(code, P2L_REASON_CANNOT_PAY_FEE, WHOLE_TRANSACTION);
-            return P2L_OK;
-        }
+        if (payer->amounts[0] < due)
+            return refuse(code, P2L_REASON_CANNOT_PAY_FEE, WHOLE_TRANSACTION, guarding);
     }
 
     /* Rule 6. From here on the transaction is remembered, whether it succeeds or fails. */
@@ -572,7 +627,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         execution->dealings.moved->size = moved;
         if (execution->dealings.journal.status != P2L_OK)
             return execution->dealings.journal.status;
-        if (reason == UNDECIDED)
+        if (reason == UNDECIDED || guarding != UNGUARDED)
             return UNDECIDED;
     }
     if (payer != NULL) {
