@@ -13,17 +13,21 @@ A machine does for its peer what the server does, with everything that may go wr
 * ``SetTimer`` is obeyed at its time, now and then twice;
 * a crash ends the process between two events: nothing in memory survives, on the disk what its promises say.
 
+A machine with ``turn_us`` works in turns, like the server's driver. It steps through the events that have gathered,
+runs small jobs inline, looks around, and then commits once, for all votes of the turn. A short commit may block it, so
+that the next events gather. It may also die between the steps and the commit.
+
 Villains are wrapped around a peer from outside (``p2pledger.sim.byzantine``); a machine does not know.
 """
 
 from __future__ import annotations
 
-import heapq
 import random
 import traceback
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from hashlib import sha256
 from typing import Any, Protocol
 
@@ -62,12 +66,19 @@ from p2pledger.sim.disk import Disk
 from p2pledger.sim.evidence import Evidence, FinalClaim, RootClaim, VoteSent
 from p2pledger.sim.links import QUEUE_BYTES, Cut, Lane, Weather
 from p2pledger.sim.random_streams import stream
+from p2pledger.sim.schedule import Schedule
 from p2pledger.sim.trace import Trace
 
 __all__ = ["Builder", "Connection", "Machine", "PeerLike", "Place", "World"]
 
 _WORKERS = 2
 _SMALL_JOB_US = 300
+INLINE_US = 1_500
+"""Estimated cost below which the server's driver runs a job inside the turn."""
+_BLOCKING_SYNC_US = 10_000
+"""The longest commit that may block a turn. The server leaves slower disks to a thread."""
+_STALL_US = 50_000
+"""The longest stall before a crash that precedes a commit. Frames sent before the vote can arrive meanwhile."""
 _TIMER_RESOLUTION_US = 100
 _REDIAL_MOST_US = 2_000_000
 _PROPOSAL, _VOTE, _BLOCK = 12, 13, 17
@@ -121,51 +132,27 @@ class Connection:
         return 0 if self.ends[0] is place else 1
 
 
-class World:
+class World(Schedule):
     """The clock, the heap, the weather, the machines and the sessions."""
 
     def __init__(
         self, seed: int, genesis: Genesis, weather: Weather, *, build: Builder, trace: Trace | None = None
     ) -> None:
+        super().__init__()
         self.seed = seed
         self.genesis = genesis
         self.weather = weather
         self.build = build
         self.trace = trace if trace is not None else Trace()
         self.evidence = Evidence(seed, genesis.encode())
-        self.now_us = 0
         self.machines: dict[str, Machine] = {}
         self.frames = 0
         self.timers = 0
-        self._heap: list[tuple[int, int, Callable[[], None]]] = []
-        self._planned = 0
         self._sessions = 0
         self._connections: dict[tuple[str, str], Connection] = {}
         self._dialling: set[tuple[str, str]] = set()
         self._chance = stream(seed, "sessions")
         self.queue_bytes = QUEUE_BYTES
-
-    # Time
-
-    def at(self, time_us: int, action: Callable[[], None]) -> None:
-        """Plan an action. Actions of one moment happen in the order of planning."""
-        self._planned += 1
-        heapq.heappush(self._heap, (max(time_us, self.now_us), self._planned, action))
-
-    def after(self, delay_us: int, action: Callable[[], None]) -> None:
-        self.at(self.now_us + delay_us, action)
-
-    def run_until(self, time_us: int, *, most_events: int | None = None) -> bool:
-        """Let everything happen up to a time. False if that took more than ``most_events``."""
-        heap, count = self._heap, 0
-        while heap and heap[0][0] <= time_us:
-            if most_events is not None and count >= most_events:
-                return False
-            count += 1
-            self.now_us, _, action = heapq.heappop(heap)
-            action()
-        self.now_us = max(self.now_us, time_us)
-        return True
 
     def timelines(self) -> Timelines:
         """What the peers that were told to trace have marked, in microseconds of the world."""
@@ -390,7 +377,7 @@ class Machine:
     """What its peer has marked, if that traces. Not a part of the world's own trace: looking changes nothing."""
     has_halted: bool = False
     dies_writing: bool = False
-    """Whether the process dies in the middle of its next sync."""
+    """Whether the process dies in the middle of its next sync or, if it works in turns, just before it."""
     _is_doomed: bool = False
     _chance: random.Random = field(init=False)
     _paused_until_us: int = 0
@@ -484,6 +471,10 @@ class Machine:
                 self.disk.end_sync()
             self._note_finals()
 
+    def _doom(self, delay_us: int) -> None:
+        self.dies_writing, self._is_doomed = False, True
+        self.world.after(delay_us, partial(self._die_if, self.incarnation))
+
     def _die_if(self, incarnation: int) -> None:
         if self.incarnation == incarnation and self._is_doomed:
             self.crash()
@@ -496,7 +487,7 @@ class Machine:
         self.peer = None
         self._seen_height = -1
         self._inbox.clear()
-        self._is_gathering = False
+        self._is_gathering = self._is_doomed = False
         self._told.clear()
         self._gate.clear()
         self._needed = self._synced = self._lazy_group = 0
@@ -516,9 +507,25 @@ class Machine:
             self.world.at(self._paused_until_us, self._drain)
 
     def _drain(self) -> None:
-        while self._inbox and self.world.now_us >= self._paused_until_us:
-            event = self._inbox.popleft()
-            self._step(event, more=bool(self._inbox))
+        """Step through the events that have gathered, or have waited for the end of a pause."""
+        peer, inbox = self.peer, self._inbox
+        if peer is None or self.world.now_us < self._paused_until_us:
+            return
+        in_turn = self.turn_us > 0
+        # A Byzantine node has no such method. It looks around within its last step.
+        look_around = getattr(peer, "look_around", None) if in_turn else None
+        while inbox:
+            event = inbox.popleft()
+            self._step(event, more=look_around is not None or bool(inbox), in_turn=in_turn)
+            if look_around is not None and not inbox and self.peer is peer:
+                self._apply(peer, partial(look_around, self.now_ms), in_turn=True)
+        if self.peer is not peer:
+            return
+        if self.dies_writing and in_turn and self._needed >= self._group and self._turns.randrange(2):
+            stall_us = self._turns.randrange(_STALL_US)
+            self._doom(stall_us)
+            self.pause(stall_us)
+        self._sync_if_due()
 
     # Events
 
@@ -554,7 +561,7 @@ class Machine:
 
         self.world.after(self._turns.randrange(self.turn_us), turn)
 
-    def _step(self, event: Event, *, more: bool = False) -> None:
+    def _step(self, event: Event, *, more: bool = False, in_turn: bool = False) -> None:
         """``more``: another event of the same turn follows."""
         world, peer = self.world, self.peer
         if peer is None:
@@ -570,16 +577,24 @@ class Machine:
                 world.trace.record(world.now_us, self.name, "computed", job)
             case _:
                 world.trace.record(world.now_us, self.name, type(event).__name__.lower())
+        self._apply(peer, partial(peer.step, event, self.now_ms, more=more), in_turn=in_turn)
+
+    def _apply(self, peer: PeerLike, call: Callable[[], list[Effect]], *, in_turn: bool) -> None:
+        """Call the peer and obey it. Within a turn, the commit is left to the turn's end."""
         try:
-            effects = peer.step(event, self.now_ms, more=more)
+            effects = call()
         except Exception:
             self._stop_for_bug()
             return
         for effect in effects:
-            self._obey(effect)
+            if in_turn and isinstance(effect, Compute) and effect.cost_us < INLINE_US and effect.hashes is None:
+                self._compute_inline(effect)
+            else:
+                self._obey(effect)
             if self.peer is not peer:
                 return
-        self._sync_if_due()
+        if not in_turn:
+            self._sync_if_due()
         if self.is_honest:
             self._watch_state(peer)
 
@@ -665,7 +680,7 @@ class Machine:
 
     def _sync_if_due(self) -> None:
         """At once if a vote waits for it; else after a while, once for each group."""
-        if not self.disk.has_waiting or self.disk.is_syncing:
+        if not self.disk.has_waiting or self.disk.is_syncing or self._is_doomed:
             return
         if self._needed >= self._group:
             self._begin_sync()
@@ -674,7 +689,7 @@ class Machine:
             incarnation = self.incarnation
 
             def lazily() -> None:
-                still = self._group == group and self.incarnation == incarnation
+                still = self._group == group and self.incarnation == incarnation and not self._is_doomed
                 if still and self.is_up and self.disk.has_waiting and not self.disk.is_syncing:
                     self._begin_sync()
 
@@ -686,8 +701,7 @@ class Machine:
         incarnation = self.incarnation
         duration_us = self.sync_us // 2 + self._chance.randrange(self.sync_us + 1)
         if self.dies_writing:
-            self.dies_writing, self._is_doomed = False, True
-            self.world.after(self._chance.randrange(duration_us), lambda: self._die_if(incarnation))
+            self._doom(self._chance.randrange(duration_us))
 
         def synced() -> None:
             if self.incarnation != incarnation or not self.is_up:
@@ -705,6 +719,14 @@ class Machine:
                 self._let_out(self._gate.popleft()[1])
 
         self.world.after(duration_us, synced)
+        if self.turn_us and duration_us <= _BLOCKING_SYNC_US and self._turns.randrange(2):
+            self.pause(duration_us)
+
+    def _compute_inline(self, effect: Compute) -> None:
+        try:
+            self._inbox.append(Computed(effect.job, effect.run()))
+        except Exception:
+            self._stop_for_bug()
 
     def _compute(self, effect: Compute) -> None:
         world, incarnation = self.world, self.incarnation

@@ -8,6 +8,7 @@ from p2pledger.network.effects import (
     Compute,
     Computed,
     Disconnect,
+    Effect,
     Event,
     Halt,
     Persist,
@@ -90,6 +91,67 @@ def test_what_gathers_when_the_process_dies_or_stands_still_is_lost_or_waits() -
     reborn = small.puppet(0)
     assert isinstance(reborn.heard[0][1], Started)
     assert payloads(reborn) == [b"found"]
+
+
+def vote_in_turns(small: SmallWorld) -> None:
+    """Let the first machine answer each frame with a frame, a vote, and a frame that must wait for the vote."""
+    session = session_of(small.puppet(0))
+
+    def react(event: Event, now_ms: int) -> list[Effect]:
+        assert isinstance(event, Received)
+        number = event.payload[0]
+        return [Send(session, b"before %d" % number), Persist((vote(number),)), Send(session, b"after %d" % number)]
+
+    small.machines[0].turn_us = 1
+    small.puppet(0).reaction = react
+
+
+def test_two_votes_of_one_turn_share_one_commit() -> None:
+    small = SmallWorld()
+    machine = small.machines[0]
+    vote_in_turns(small)
+    machine.frame_arrived(0, b"\1")
+    machine.frame_arrived(0, b"\2")
+    small.run_for(0)
+    assert machine.disk.is_syncing
+    assert not machine.disk.has_waiting
+    small.run_for(10_000)
+    assert payloads(small.puppet(1)) == [b"before 1", b"after 1", b"before 2", b"after 2"]
+
+
+def test_a_turn_runs_small_jobs_inline_and_then_looks_around_once() -> None:
+    small = SmallWorld()
+    machine, puppet = small.machines[0], small.puppet(0)
+    machine.turn_us = 1
+    began, looks = len(puppet.heard), []
+    puppet.look_around = lambda now_ms: looks.append(len(puppet.heard) - began) or []
+    small.make(0, Compute(1, lambda: "small", 1_000), Compute(2, lambda: "large", 2_000))
+    small.run_for(0)
+    assert puppet.of(Computed) == [Computed(1, "small")]
+    assert (puppet.mores[began:], looks) == ([True, True], [2])
+    small.run_for(5_000)
+    assert puppet.of(Computed)[1:] == [Computed(2, "large")]
+
+
+def test_a_crash_between_the_steps_and_the_commit_loses_the_vote_and_what_follows_it() -> None:
+    small = SmallWorld()
+    machine, votes, heard_before_early_crashes = small.machines[0], (), 0
+    for number in range(1, 13):
+        vote_in_turns(small)
+        machine.dies_writing = True
+        machine.frame_arrived(0, bytes([number]))
+        small.run_for(0)
+        is_early = machine.is_up and not machine.disk.is_syncing
+        small.run_for(50_000)
+        assert not machine.is_up
+        assert b"after %d" % number not in payloads(small.puppet(1))
+        machine.start()
+        if is_early:
+            assert small.puppet(0).recovery.votes == votes
+            heard_before_early_crashes += b"before %d" % number in payloads(small.puppet(1))
+        votes = small.puppet(0).recovery.votes
+        small.run_for(3_000_000)
+    assert heard_before_early_crashes
 
 
 def test_events_of_one_moment_happen_in_the_order_of_planning() -> None:
