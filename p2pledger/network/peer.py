@@ -127,6 +127,8 @@ from p2pledger.primitives.keys import Keypair
 
 __all__ = ["Peer"]
 
+INLINE_US: Final = 1_000
+"""The server's ``inline_us``."""
 _TOLD_PER_MESSAGE: Final = 4_096
 """Most transactions of which a client is told in one message."""
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
@@ -161,18 +163,20 @@ class Peer:
         degree: int = 0,
         discovery: Discovery | None = None,
         collects: bool | None = None,
+        inline_us: int = 0,
     ) -> None:
         """NodeStopped if the stored chain cannot be replayed. ``quorum`` and ``faults`` are for tests only.
 
         ``degree``: to how many neighbours things are pushed that all others relay; 0: everybody is connected with
         everybody. ``discovery``: finds whom to call; without it the shell knows. ``traces``: mark what
         happens to batches and blocks (``tracing.py``). ``collects``: whether votes go to a collector; None: by the
-        distance and number of the validators (``routes.py``).
+        distance and number of the validators (``routes.py``). ``inline_us``: see ``Node.inline_us``.
         """
         self.name = name
         self.genesis = genesis
         self.node = Node(genesis, keypair, archive=archive, recovery=recovery, quorum=quorum, faults=faults)
         self.node.traces = traces
+        self.node.inline_us = inline_us
         self.nodes: dict[bytes, PeerSession] = {}
         """The sessions with other nodes, by node key."""
         self._sessions: dict[int, PeerSession] = {}

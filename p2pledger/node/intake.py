@@ -215,7 +215,7 @@ class Intake:
             self._out.extend(self.desk.admit(handed_in, checked, self._chain.root, self._out.now_ms))
             self.close_batches()  # Before the next check begins, for which a batch would wait.
 
-        self._out.compute(run, done, cost_us=2 * _SIGNATURE_US * len(transactions))
+        self._out.compute_soon(run, done, cost_us=2 * _SIGNATURE_US * len(transactions))
 
     @property
     def _check_due_ms(self) -> int | None:
@@ -396,7 +396,7 @@ class Intake:
             self._check_next()
 
         # A transaction of two signatures takes some 500 bytes.
-        self._out.compute(run, done, cost_us=size_bytes // 250 * _SIGNATURE_US)
+        self._out.compute_soon(run, done, cost_us=size_bytes // 250 * _SIGNATURE_US)
 
     def _checked(self, batch: _Arrived, result: core.Columns | BadBatch) -> None:
         self._checking.remove(batch.digest)

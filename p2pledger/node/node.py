@@ -107,6 +107,8 @@ class Node:
         self.out = Outbox()
         self.has_news = False
         """Something has happened from which more may follow: ``proceed`` is wanted."""
+        self.inline_us = 0
+        """The cost of the small jobs that one ``proceed`` runs itself. The shell gets all others as ``Compute``."""
         self.transactions_final = 0
         self.faults_contained = 0
         self.is_read_only = False
@@ -366,6 +368,7 @@ class Node:
         """A batch from a peer. ``wanted``: it was asked for, because a block names it, so the lane does not matter."""
         self.out.now_ms = now_ms
         self._intake.receive(data, sender, wanted=wanted)
+        self.has_news |= bool(self.out.inline_jobs)
         return self.out.take()
 
     def computed(self, job: int, result: Any, now_ms: int) -> list[NodeEffect]:
@@ -383,16 +386,19 @@ class Node:
         """Let everything move that can, after one input or after several that came together."""
         self.out.now_ms = now_ms
         self._intake.check_submissions()
-        moving = self.has_news
+        moving = self.has_news or bool(self.out.inline_jobs)
         while moving:
+            self.out.run_inline_jobs()
             moving = self._intake.close_batches()
             self._try_execute()
+            moving |= self.out.run_inline_jobs()
             moving |= self._try_finalise()
             moving |= self._try_next_epoch()
             moving |= self._try_checks()
             moving |= self._try_build()
             moving |= self._update_work()
         self.has_news = False
+        self.out.inline_left_us = self.inline_us
         return self.out.take()
 
     settle = proceed  # its earlier name, and that of ``has_news``
@@ -527,7 +533,7 @@ class Node:
             self._family.executed(entry)
 
         count = sum(item.count for item in columns)
-        self.out.compute(run, done, cost_us=100 + count * _EXECUTE_US)
+        self.out.compute_soon(run, done, cost_us=100 + count * _EXECUTE_US)
 
     def _without_undoing(self, parent: Entry) -> core.Version | None:
         """A planted fault: the state of a head whose batches this branch does not have, instead of the parent's."""

@@ -27,6 +27,9 @@ class Outbox:
         self._effects: list[NodeEffect] = []
         self._jobs: dict[int, Callable[[Any], None]] = {}
         self._job_count = 0
+        self.inline_left_us = 0
+        """The cost of the jobs that the node may still run itself in this turn."""
+        self.inline_jobs: list[tuple[Callable[[], Any], Callable[[Any], None]]] = []
 
     def put(self, *effects: NodeEffect) -> None:
         self._effects += effects
@@ -51,6 +54,23 @@ class Outbox:
         self._job_count += 1
         self._jobs[self._job_count] = done
         self.put(Compute(self._job_count, run, cost_us, hashes))
+
+    def compute_soon(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> None:
+        """As ``compute``, but keep a small job for ``run_inline_jobs``. That saves the node a second look around."""
+        if cost_us < self.inline_left_us:
+            self.inline_left_us -= cost_us
+            self.inline_jobs.append((run, done))
+        else:
+            self.compute(run, done, cost_us=cost_us)
+
+    def run_inline_jobs(self) -> bool:
+        """Return whether there were any."""
+        if not self.inline_jobs:
+            return False
+        while self.inline_jobs:
+            run, done = self.inline_jobs.pop(0)
+            done(run())
+        return True
 
     def computed(self, job: int, result: Any) -> None:
         """The value of a ``Compute`` is here."""

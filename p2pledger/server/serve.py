@@ -18,7 +18,7 @@ from p2pledger import core
 from p2pledger.network.certificates import NodeCertificate
 from p2pledger.network.effects import OBSERVER, VALIDATOR, Dial, Disconnect, Event, IndexListens, RulesRead, Send
 from p2pledger.network.handshake import LocalEnd
-from p2pledger.network.peer import Peer
+from p2pledger.network.peer import INLINE_US, Peer
 from p2pledger.network.transport import Sessions
 from p2pledger.network.transport.opening import LogLine
 from p2pledger.network.transport.poller import Poller
@@ -343,6 +343,7 @@ async def _opened(
                 recovery=recovery,
                 traces=config.trace,
                 degree=config.degree,
+                inline_us=INLINE_US,
                 discovery=None if addresses is None else addresses.discovery,
             )
 

@@ -23,7 +23,7 @@ from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.report import changed_rows
 from p2pledger.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.ledger.transition import execute_block
-from p2pledger.network.peer import Peer
+from p2pledger.network.peer import INLINE_US, Peer
 from p2pledger.network.topology import Topology
 from p2pledger.node.archive import Archive, Recovery
 from p2pledger.primitives.chain.blocks import Block
@@ -190,6 +190,7 @@ class Run:
             quorum=self.scenario.quorum,
             faults=self.scenario.planted,
             traces=self._traces,
+            inline_us=INLINE_US if self.scenario.turn_us else 0,
             collects=ROUTINGS[self.scenario.routing_of(name)],
         )
         kind = self._villains.get(name)
