@@ -35,7 +35,7 @@ from p2pledger.server.archive import StoreArchive
 from p2pledger.storage.store import Store
 
 NETWORK, KEY = bytes(8), bytes(32)
-BLOCKS_PER_TRANSFER = 20
+BLOCKS_PER_TRANSFER, BYTES_PER_TRANSFER = 20, 1_048_576
 
 
 def groups_of(blocks: int, batch_bytes: int) -> Iterator[list[Record]]:
@@ -81,7 +81,9 @@ def measure(groups: list[list[Record]], *, is_logged: bool) -> Counter[str]:
             timed("hold and release", archive.hold, group)
             timed("append", store.append, group)
             timed("hold and release", archive.release, group)
-            if number % BLOCKS_PER_TRANSFER == 0 or number == len(groups):
+            if number % max(
+                1, min(BLOCKS_PER_TRANSFER, BYTES_PER_TRANSFER // len(group[0].data))
+            ) == 0 or number == len(groups):
                 timed("transfer", store.transfer)
     return spent
 

@@ -38,7 +38,7 @@ from p2pledger.server.restore_detection import VIEW_FILE, mark_original
 from p2pledger.signers.files import PROTECTED_SCHEMA
 from p2pledger.signers.passphrases import for_new_key
 from p2pledger.storage.copies import anchor_of, checked_height, copy_database, hand_over
-from p2pledger.storage.errors import DamagedStore
+from p2pledger.storage.errors import DamagedStore, UnknownFormat
 from p2pledger.storage.files import remove_durably, sync_directory
 from p2pledger.storage.log_recovery import complete_chain, logged_entries
 from p2pledger.storage.snapshots import Snapshots
@@ -195,7 +195,7 @@ def rekey(institution: Institution, *, encrypt: bool = False) -> Institution:
             encrypt |= PROTECTED_SCHEMA.encode() in (folder / KEY_FILE).read_bytes()
         passphrase = for_new_key(folder / KEY_FILE) if encrypt else None
         contacts = Contacts.load(folder) or Contacts()
-        with suppress(DamagedStore):  # A node with a damaged chain.db gets its new key all the same.
+        with suppress(DamagedStore, UnknownFormat):  # hand_over reports a chain.db that it cannot use.
             complete_chain(folder, logged_entries(folder))
         if old := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*"), *folder.glob(VIEW_FILE)]:
             retired = Path(mkdtemp(prefix=f"retired-{old_key[:8]}-", dir=folder))

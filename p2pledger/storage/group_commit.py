@@ -25,6 +25,7 @@ from p2pledger.primitives.chain.records import (
 )
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.storage.database import Connection
+from p2pledger.storage.digest_filter import DigestFilter
 from p2pledger.storage.tables import (
     BATCHES,
     BLOCKS,
@@ -41,7 +42,7 @@ from p2pledger.storage.tables import (
     to_u64,
     turn_name,
 )
-from p2pledger.storage.verify import block_of
+from p2pledger.storage.verify import block_of, decoded_block
 
 __all__ = ["GroupWriter"]
 
@@ -83,11 +84,24 @@ def without_superseded(records: Sequence[Record]) -> Sequence[Record]:
     ]
 
 
+def _take_out(keys: Sequence[bytes], new: dict[bytes, None]) -> list[bytes]:
+    """Remove keys from ``new``, and return the ones that it did not have."""
+    others = []
+    for key in keys:
+        if key in new:
+            del new[key]
+        else:
+            others.append(key)
+    return others
+
+
 class GroupWriter:
     """Writes groups through a connection, inside the caller's transactions, one at a time."""
 
     def __init__(self, chain: Connection) -> None:
         self._chain = chain
+        self.digests: DigestFilter | None = None
+        """Learns of each batch before it can be read."""
         self.forget_all()
 
     def forget_all(self) -> None:
@@ -114,6 +128,8 @@ class GroupWriter:
                     if digest not in self._open_batches:
                         self._batches.append(BATCHES.seal(digest, maker, to_u64(sequence), data))
                         self._open_batches.add(digest)
+                        if self.digests is not None:
+                            self.digests.add(digest)
                 case BlockRecord(block_id, height, view, parent, data):
                     if block_id not in self._open_blocks:
                         row = BLOCKS.seal(block_id, to_u64(height), to_u64(view), parent, data)
@@ -138,25 +154,23 @@ class GroupWriter:
     def _flush(self) -> None:
         """Write what is gathered. Rows that are there already stay, and are not listed as open again."""
         chain = self._chain
-        if self._batches:
-            chain.insert(OPEN_BATCHES, [OPEN_BATCHES.seal(key) for key in self._insert_new(BATCHES, self._batches)])
-        if self._blocks:
-            chain.insert(OPEN_BLOCKS, [OPEN_BLOCKS.seal(key) for key in self._insert_new(BLOCKS, self._blocks)])
+        new_batches = dict.fromkeys(self._insert_new(BATCHES, self._batches))
+        new_blocks = dict.fromkeys(self._insert_new(BLOCKS, self._blocks))
+        # A row that is new and already final is never listed as open.
+        closed_batches = _take_out(self._final_batches, new_batches)
+        closed_blocks = _take_out(self._final_blocks, new_blocks)
+        chain.insert(OPEN_BATCHES, [OPEN_BATCHES.seal(key) for key in new_batches])
+        chain.insert(OPEN_BLOCKS, [OPEN_BLOCKS.seal(key) for key in new_blocks])
         chain.insert(CERTIFICATES, self._certificates)
-        if self._finals:
-            written = chain.insert(FINALS, self._finals)
-            assert written == len(self._finals), "a final block was there already"
-            chain.delete(OPEN_BLOCKS, self._final_blocks)
-            self._close_batches()
-        chain.insert(RECEIPTS, self._receipts, replace=True)
-        self._clear()
-
-    def _close_batches(self) -> None:
-        """A batch that was not open has been ordered before. Pruning the earlier block must not delete it."""
-        chain = self._chain
-        for digest in self._final_batches:
+        written = chain.insert(FINALS, self._finals)
+        assert written == len(self._finals), "a final block was there already"
+        chain.delete(OPEN_BLOCKS, closed_blocks)
+        for digest in closed_batches:
+            # A batch that was not open has been ordered before. Pruning the earlier block must not delete it.
             if not chain.delete(OPEN_BATCHES, [digest]):
                 chain.set_meta(repeated_name(digest), b"")
+        chain.insert(RECEIPTS, self._receipts, replace=True)
+        self._clear()
 
     def _insert_new(self, table: Table, rows: list[_Row]) -> list[bytes]:
         """Insert rows led by their key; the keys of those that were not there before."""
@@ -181,9 +195,12 @@ class GroupWriter:
                 assert other == block_id, f"block {block_id.hex()} is called final at {height}, not {other.hex()}"
                 return
             assert height == newest_height + 1, f"height {height} is called final after height {newest_height}"
-        row = self._open_blocks.pop(block_id, None) or chain.row(BLOCKS.select + "WHERE id = ?", (block_id,))
-        assert row is not None, f"block {block_id.hex()} is called final and is not stored"
-        block = block_of(row)
+        if (row := self._open_blocks.pop(block_id, None)) is not None:
+            block = decoded_block(row[:-1])  # Its checksum was computed here.
+        else:
+            row = chain.row(BLOCKS.select + "WHERE id = ?", (block_id,))
+            assert row is not None, f"block {block_id.hex()} is called final and is not stored"
+            block = block_of(row)
         parent = block.header.parent
         assert block.height == height, f"block {block_id.hex()} of height {block.height} is final at {height}"
         if newest is None:

@@ -50,7 +50,8 @@ from p2pledger.storage.tables import LOG_FILE
 
 PAGE_BYTES: Final = 4_096
 LOG_BYTES: int = 4 * 1_048_576
-"""The crash tests set it small."""
+MAX_GROUP_BYTES: int = 131_072
+"""Writing a larger group once more would cost more than the syncs that the log saves. The tests set both small."""
 
 _MAGIC: Final = b"p2lrecs\n"
 _FORMAT: Final = 1
@@ -142,10 +143,10 @@ class LogWriter:
     """A new, empty log. One thread at a time appends. OSError as the disk gives it."""
 
     def __init__(self, directory: Path, sequence: int) -> None:
-        self.size_bytes = LOG_BYTES
+        self.size_bytes, self.max_group_bytes = LOG_BYTES, MAX_GROUP_BYTES
         self.end = Cursor(os.urandom(16), sequence)
         path = directory / LOG_FILE
-        self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+        self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o644)
         try:
             header = _sealed(_FILE_HEADER.pack(_MAGIC, _FORMAT, self.end.log_id, self.size_bytes))
             self._write(header.ljust(PAGE_BYTES, b"\0"), 0)
@@ -173,7 +174,8 @@ class LogWriter:
 
     def has_room(self, data_bytes: int, transferred: Cursor) -> bool:
         """Whether an entry fits, even if it leaves a gap at the end of the file, without reaching a position."""
-        return self.used_bytes(transferred) + 2 * _entry_bytes(data_bytes) < self.size_bytes - PAGE_BYTES
+        needed_bytes = self.used_bytes(transferred) + 2 * _entry_bytes(data_bytes)
+        return data_bytes <= self.max_group_bytes and needed_bytes < self.size_bytes - PAGE_BYTES
 
     def append(self, data: bytes, final_height: int) -> Cursor:
         """Make an entry durable, and return the position after it. The caller has asked ``has_room``."""

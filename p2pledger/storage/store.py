@@ -426,7 +426,13 @@ class Store:
 
     def is_pruned(self, digest: bytes) -> bool:
         """Whether a block that was deleted here has ordered this batch."""
-        return bool(self.anchor_height and self._reader.row("SELECT 1 FROM pruned_batches WHERE digest = ?", (digest,)))
+        if not self.anchor_height or self._was_never_stored(digest):
+            return False
+        return bool(self._reader.row("SELECT 1 FROM pruned_batches WHERE digest = ?", (digest,)))
+
+    def _was_never_stored(self, digest: bytes) -> bool:
+        digests = self._writer.rows.digests
+        return digests is not None and not digests.may_contain(digest)
 
     def turn(self, epoch: int) -> bytes | None:
         """The encoded proof of the validators of an epoch."""
@@ -551,6 +557,8 @@ class Store:
 
     def batch(self, digest: bytes) -> bytes | None:
         """The signed batch of a digest."""
+        if self._was_never_stored(digest):
+            return None
         row = self._reader.row(BATCHES.select + "WHERE digest = ?", (digest,))
         return None if row is None else _batch(row).data
 

@@ -87,7 +87,10 @@ def checksum(table: str, columns: Sequence[Column]) -> bytes:
         else:
             data = str(column).encode()
             parts += b"%s%d:" % (type(column).__name__.encode(), len(data)), data
-    return sha256(b"".join(parts)).digest()[:8]
+    last = parts.pop()  # It may be a large batch, which is not worth a copy.
+    digest = sha256(b"".join(parts))
+    digest.update(last)
+    return digest.digest()[:8]
 
 
 def row_name(key: Sequence[Column]) -> str:

@@ -51,7 +51,12 @@ class Finding:
 
 def block_of(row: Sequence[Column]) -> Block:
     """The block of a row of BLOCKS. DamagedStore unless row and bytes are intact and say the same."""
-    block_id, height, view, parent, data = BLOCKS.open(row)
+    return decoded_block(BLOCKS.open(row))
+
+
+def decoded_block(columns: Sequence[Column]) -> Block:
+    """The same for columns whose checksum needs no check."""
+    block_id, height, view, parent, data = columns
     what = f"block {block_id.hex()} at height {from_u64(height)} is damaged"
     try:
         block = Block.decode(data)

@@ -16,9 +16,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from p2pledger.primitives.chain.records import FinalRecord, Record, TurnRecord, VoteRecord
+from p2pledger.primitives.chain.records import BatchRecord, FinalRecord, Record, TurnRecord, VoteRecord
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.storage.database import LOGGING_FORMAT, Connection, translated
+from p2pledger.storage.digest_filter import DigestFilter
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.files import remove_durably
 from p2pledger.storage.group_commit import GroupWriter, contradiction, without_superseded, write_votes
@@ -30,8 +31,6 @@ _INTERVAL_S: Final = 0.2
 """The pause between transfers. After it, a final block is transferred at once: other processes read ``chain.db``."""
 _HURRY_SHARE: Final = 4
 """A transfer starts without a pause when the ring is filled to one part in this many."""
-_DIRECT_SHARE: Final = 16
-"""A group of more than one part in this many of the ring bypasses it, so that bulk data are not written twice."""
 _MAX_RECENT_VOTES: Final = 2_048
 
 
@@ -79,6 +78,7 @@ class Writer:
 
     def start_log(self) -> None:
         with self._appending, self.changing():
+            self.rows.digests = DigestFilter(self._chain)
             with translated(LOG_FILE):
                 log = self._log = LogWriter(self._directory, Cursor.stored_in(self._votes).sequence)
             self._cursor = log.end
@@ -116,7 +116,7 @@ class Writer:
     def append(self, records: Sequence[Record]) -> None:
         with self._appending:
             self._require_usable()
-            log, final_height, is_direct = self._log, self._final_height, False
+            log, final_height, batch_bytes, is_direct = self._log, self._final_height, 0, False
             votes: dict[tuple[int, int, int], bytes] = {}
             for record in records:
                 if type(record) is VoteRecord:
@@ -125,15 +125,17 @@ class Writer:
                     if before != record.block:
                         raise contradiction(record, before)
                     is_direct |= record.view < self._recent_view  # Only votes.db can check it.
+                elif type(record) is BatchRecord:
+                    batch_bytes += len(record.data)
                 elif type(record) is FinalRecord:
                     final_height = max(final_height, record.height)
                 elif type(record) is TurnRecord:
                     is_direct = True  # The node reads epoch changes from chain.db.
-            if log is None or is_direct:
+            if log is None or is_direct or batch_bytes > log.max_group_bytes:
                 self._commit(records)
                 return
             data = encode_records(records)
-            if len(data) > log.size_bytes // _DIRECT_SHARE or not log.has_room(len(data), self._cursor):
+            if not log.has_room(len(data), self._cursor):
                 self._commit(records)  # For a full ring this is the back-pressure.
                 return
             try:

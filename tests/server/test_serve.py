@@ -4,6 +4,7 @@ import os
 import shutil
 import time
 from collections.abc import Callable
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -19,10 +20,15 @@ from p2pledger.node.archive import Archive, Recovery
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Issue
-from p2pledger.primitives.errors import InvalidInput, NodeStopped
+from p2pledger.primitives.errors import InvalidInput, NodeStopped, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.server import ServerConfig, serve
+from p2pledger.server.config import load_keypair
 from p2pledger.server.serve import PeerFace, RunningServer
+from p2pledger.storage.database import Connection
+from p2pledger.storage.errors import StorageFailed
+from p2pledger.storage.final_blocks import Finals
+from p2pledger.storage.tables import LOG_FILE
 from tests.server.small_node import (
     BANK,
     CASH,
@@ -147,6 +153,44 @@ async def test_a_node_that_lost_its_vote_log_says_so(tmp_path: Path) -> None:
         assert server.port
     notes = [line["sentence"] for line in log_of(config) if line["event"] == "store_note"]
     assert any("observes" in note for note in notes)
+
+
+async def test_an_idle_node_transfers_its_log_and_removes_it_when_it_stops(tmp_path: Path) -> None:
+    genesis = genesis_of(1)
+    config = make_directory(tmp_path, genesis, 0)
+    async with running(config) as [server], connect(server, genesis) as client:
+        await open_books(client, genesis)
+        height = (await client.status()).final_height
+        assert (config.directory / LOG_FILE).exists()
+        with closing(Finals(config.directory, genesis.network_id, load_keypair(config.directory).public_key)) as finals:
+            while finals.newest() < height:  # noqa: ASYNC110 - another thread writes it
+                await trio.sleep(0.01)
+    assert not (config.directory / LOG_FILE).exists()
+
+
+async def test_a_failed_transfer_stops_the_node_and_loses_no_vote(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def full(file: Connection) -> None:
+        raise StorageFailed(f"{file.kind.name} cannot be read or written", why="database or disk is full")
+
+    genesis = genesis_of(1)
+    config = make_directory(tmp_path, genesis, 0)
+
+    async def fail(*, task_status: trio.TaskStatus[RunningServer]) -> None:
+        with pytest.raises(StorageFailed, match="disk is full"):
+            await serve(config, task_status=task_status)
+        nursery.cancel_scope.cancel()
+
+    with trio.fail_after(PATIENCE_S), monkeypatch.context() as patch:
+        async with trio.open_nursery() as nursery:
+            server = await nursery.start(fail)
+            patch.setattr(Connection, "end", full)
+            with suppress(P2PLedgerError):
+                await _issue(server, genesis)
+    assert (config.directory / LOG_FILE).exists()
+    async with running(config) as [server]:
+        assert server.votes
 
 
 async def test_a_halt_ends_the_node_with_its_code_and_the_log_says_why(tmp_path: Path) -> None:

@@ -1,8 +1,11 @@
 """The record log: what is appended is durable, reaches the databases in order, and is found after a crash."""
 
+import os
 import random
 import shutil
 import sqlite3
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 from contextlib import closing
@@ -10,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.primitives.chain.records import FinalRecord, Record, TurnRecord
+from p2pledger.primitives.chain.records import BatchRecord, FinalRecord, Record, TurnRecord
 from p2pledger.server.archive import StoreArchive
 from p2pledger.storage import record_log
 from p2pledger.storage.copies import checked_height, copy_database
@@ -20,6 +23,7 @@ from p2pledger.storage.log_recovery import complete_chain, logged_entries
 from p2pledger.storage.record_log import PAGE_BYTES
 from p2pledger.storage.store import Store, newest_block_of, verify_directory
 from p2pledger.storage.tables import LOG_FILE
+from tests.released.history import RELEASED, environment_of, source_of
 from tests.sizes import sized
 from tests.storage.power_cut import Arrived, Disk, Event, recorded, recording, traced
 from tests.storage.test_group_commit import history, rows, written
@@ -29,6 +33,7 @@ from tests.storage.workload import (
     NETWORK,
     NODE,
     NOTARISE,
+    SMALL_GROUP_BYTES,
     SMALL_LOG_BYTES,
     Chain,
     block_record,
@@ -41,12 +46,13 @@ from tests.storage.workload import (
     vote,
 )
 
-GROUPS = 30
+GROUPS = 22
 
 
 @pytest.fixture(autouse=True)
 def small_log(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(record_log, "LOG_BYTES", SMALL_LOG_BYTES)
+    monkeypatch.setattr(record_log, "MAX_GROUP_BYTES", SMALL_GROUP_BYTES)
 
 
 @pytest.fixture
@@ -139,7 +145,7 @@ def test_a_contradicting_vote_is_refused_wherever_the_first_one_is(store: Store)
 
 
 def test_a_full_ring_is_transferred_before_it_is_overwritten(store: Store) -> None:
-    groups = groups_of(70, 2_500)
+    groups = groups_of(40, 2_500)
     for group in groups:
         store.append(group)
     assert 0 < store.transferred < store.appended
@@ -149,7 +155,7 @@ def test_a_full_ring_is_transferred_before_it_is_overwritten(store: Store) -> No
 
 
 def test_large_groups_and_epoch_changes_bypass_the_log(store: Store) -> None:
-    small, large = make_batch(1, 10), make_batch(2, SMALL_LOG_BYTES)
+    small, large = make_batch(1, 10), make_batch(2, SMALL_GROUP_BYTES)
     store.append([small])
     store.append([large])
     store.append([TurnRecord(2, b"proof")])
@@ -181,6 +187,24 @@ def test_the_archive_keeps_records_until_they_are_transferred(store: Store) -> N
     assert archive.batch(batch.digest) == store.batch(batch.digest) == batch.data
 
 
+def test_every_stored_or_pruned_batch_is_found_after_a_restart_of_the_log(store: Store) -> None:
+    """Batches that were never stored are answered from memory."""
+    groups = groups_of(8)
+    for group in groups:
+        store.append(group)
+    store.commit(extra := [make_batch(1_000 + number, 20) for number in range(50)])
+    store.prune(5, 5)
+    store.stop_log()
+    store.start_log()
+    pruned, kept = (
+        [record for group in some for record in group if isinstance(record, BatchRecord)]
+        for some in (groups[:4], [*groups[4:], extra])
+    )
+    assert {store.is_pruned(batch.digest) for batch in pruned} == {True}
+    assert [store.batch(batch.digest) for batch in kept] == [batch.data for batch in kept]
+    assert (store.batch(NODE), store.is_pruned(NODE)) == (None, False)
+
+
 def test_only_a_directory_with_a_log_has_the_format_that_older_programs_refuse(crashed: Path, store: Store) -> None:
     assert format_of(store.directory) == 3
     store.close()
@@ -195,6 +219,25 @@ def test_pruning_does_not_hide_the_log_from_older_programs(crashed: Path, store:
     assert format_of(store.directory) == 3
     store.close()
     assert format_of(store.directory) == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASED)
+def test_a_released_program_refuses_a_crashed_directory_and_opens_a_stopped_one(
+    crashed: Path, store: Store, tmp_path: Path, release: str
+) -> None:
+    store.close()
+    script = f"""
+import pathlib
+from p2pledger.storage.store import Store
+for name in ("node", "crashed"):
+    with Store.open(pathlib.Path(name), network_id={NETWORK}, node_key={NODE}, name="old", fresh=False) as store:
+        print(store.load().vote_count, store.may_vote, list(store.verify()))
+"""
+    old = {**os.environ, **environment_of(source_of(release, tmp_path / "old")), "P2PLEDGER_CORE": "reference"}
+    done = subprocess.run([sys.executable, "-c", script], env=old, cwd=tmp_path, capture_output=True, text=True)
+    assert done.stdout == "21 True []\n"
+    assert "UnknownFormat: votes.db has format version 3" in done.stderr
 
 
 # After a crash
@@ -354,6 +397,7 @@ def trace(tmp_path_factory: pytest.TempPathFactory) -> list[Event]:
     return traced("appends", scratch / "node", GROUPS, scratch)
 
 
+@pytest.mark.slow
 def test_an_append_is_one_write_of_whole_pages_and_one_sync(trace: list[Event]) -> None:
     ends = [number for number, event in enumerate(trace) if event.operation == "A"]
     logged = [trace[end - 2 : end] for end in ends if trace[end - 1].name == LOG_FILE]
@@ -384,6 +428,7 @@ def test_no_power_cut_during_a_recovery_loses_anything(crashed: Path, tmp_path: 
         check(directory, groups_of(6), 6)
 
 
+@pytest.mark.slow
 def test_a_log_that_is_not_synced_is_noticed(trace: list[Event], tmp_path: Path) -> None:
     """The checks above can fail."""
     disk = Disk()

@@ -194,13 +194,14 @@ def run_commits(directory: Path, count: int) -> None:
             os.write(1, b"%d\n" % len(chain.blocks))
 
 
-SMALL_LOG_BYTES = 48 * record_log.PAGE_BYTES
-"""The ring comes round within thirty groups, and the largest of them bypass it."""
+SMALL_LOG_BYTES, SMALL_GROUP_BYTES = 32 * record_log.PAGE_BYTES, 3 * record_log.PAGE_BYTES
+"""The ring comes round within twenty groups, and the largest of them bypass it."""
 
 
 def run_appends(directory: Path, count: int) -> None:
     """Append groups to the record log, and transfer them now and then."""
-    database.CHECKPOINT_PAGES, record_log.LOG_BYTES = 64, SMALL_LOG_BYTES
+    database.CHECKPOINT_PAGES = 64
+    record_log.LOG_BYTES, record_log.MAX_GROUP_BYTES = SMALL_LOG_BYTES, SMALL_GROUP_BYTES
     with open_store(directory) as store:
         store.start_log()
         chain = Chain(APPENDED_BYTES)
