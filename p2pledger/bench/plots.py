@@ -73,8 +73,12 @@ def plot(
     *,
     log_x: bool = False,
     log_y: bool = False,
+    limit: tuple[str, float] | None = None,
 ) -> str:
-    """One figure; a sentence where there is nothing to draw. On a logarithmic axis what is not positive is left out."""
+    """One figure; a sentence where there is nothing to draw. On a logarithmic axis what is not positive is left out.
+
+    ``limit`` is the name and the height of a dashed horizontal line.
+    """
     kept = [_visible(line, log_x, log_y) for line in lines]
     kept = [line for line in kept if line.points]
     caption = f"<figcaption>{escape(title)}</figcaption>"
@@ -85,12 +89,13 @@ def plot(
     letters = min(max(_LETTERS[0], *(len(line.name) for line in kept)), _LETTERS[1])
     height = max(_HEIGHT, _TOP + _BOTTOM + _TEXT_LINE * len(kept))
     horizontal = _axis(xs, log_x, _LEFT, _WIDTH - _NAME_GAP - letters * _LETTER)
-    vertical = _axis(ys, log_y, height - _BOTTOM, _TOP)
+    vertical = _axis([*ys, limit[1]] if limit else ys, log_y, height - _BOTTOM, _TOP)
     parts = [
         f'<svg viewBox="0 0 {_WIDTH} {height}" role="img" aria-label="{escape(title)}">',
         *_grid(horizontal, vertical, x_name, y_name),
         *(part for number, line in enumerate(kept) for part in _draw(number, line, horizontal, vertical)),
         *_names(kept, horizontal, vertical),
+        *(_limit(*limit, horizontal, vertical) if limit else ()),
         "</svg>",
     ]
     return f"<figure>{caption}{''.join(parts)}</figure>"
@@ -158,6 +163,12 @@ def _grid(horizontal: _Axis, vertical: _Axis, x_name: str, y_name: str) -> Itera
     yield f'<text x="{(_LEFT + right) / 2}" y="{bottom + 38}" text-anchor="middle">{escape(x_name)}</text>'
     middle = (_TOP + bottom) / 2
     yield f'<text x="14" y="{middle}" text-anchor="middle" transform="rotate(-90 14 {middle})">{escape(y_name)}</text>'
+
+
+def _limit(name: str, value: float, horizontal: _Axis, vertical: _Axis) -> Iterable[str]:
+    y = vertical.at(value)
+    yield f'<line class="limit" x1="{_LEFT}" y1="{y:.1f}" x2="{horizontal.end}" y2="{y:.1f}"/>'
+    yield f'<text x="{_LEFT + 6}" y="{y - 5:.1f}">{escape(name)}</text>'
 
 
 def _draw(number: int, line: Line, horizontal: _Axis, vertical: _Axis) -> Iterable[str]:

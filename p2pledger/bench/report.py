@@ -14,7 +14,7 @@ from p2pledger.bench.histogram import Histogram
 from p2pledger.bench.plots import Line, bars, plot
 from p2pledger.bench.results import Results
 from p2pledger.bench.settlement_run import lag_allowed_ms
-from p2pledger.bench.stages import STAGES
+from p2pledger.bench.stages import STAGES, stage_rows
 from p2pledger.bench.tables import histogram_of
 from p2pledger.primitives.errors import InvalidInput
 
@@ -47,7 +47,7 @@ pre { margin: 0; white-space: pre-wrap; }
 figure { margin: 2rem 0; } figcaption { font-weight: 600; } svg { width: 100%; height: auto; }
 svg text { fill: var(--ink); font-size: 12px; } .grid { stroke: var(--faint); }
 .line { fill: none; stroke-width: 1.8; } .lead { fill: none; stroke-width: .6; opacity: .7; }
-.mark { stroke-width: 1.5; }
+.mark { stroke-width: 1.5; } .limit { stroke: var(--ink); stroke-dasharray: 6 4; }
 .partial { border: 2px solid var(--c1); padding: .5rem 1rem; }
 """ + "".join(
     f".line.c{i}, .lead.c{i}, .mark.c{i} {{ stroke: var(--c{i}); }} .mark.c{i} {{ fill: var(--c{i}); }}"
@@ -79,11 +79,12 @@ def page(results: Results) -> str:
     runs = list(results.runs())
     plots = "".join(PLOTS[results.kind](results, runs)) if results.kind in PLOTS else ""
     summary = f"<h2>Summary</h2>{_facts(results.summary)}" if results.summary else ""
+    title = "p2pledger tune" if results.kind == "tune" else f"p2pledger bench {escape(results.kind)}"
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width">'
-        f"<title>p2pledger bench {escape(results.kind)}</title><style>{_STYLE}</style></head><body>"
-        f"<h1>p2pledger bench {escape(results.kind)}</h1>{partial}<p>{escape(results.note)}. "
+        f"<title>{title}</title><style>{_STYLE}</style></head><body>"
+        f"<h1>{title}</h1>{partial}<p>{escape(results.note)}. "
         "Times are wall-clock times of real processes; loopback is not a wide-area network.</p>"
         f"{summary}<h2>Results</h2><div class='wide'>{_table(results.rows)}</div>{plots}"
         f"<h2>Machine</h2>{_facts(asdict(results.machine))}"
@@ -231,6 +232,30 @@ def _capacity_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
     )
 
 
+def _tune_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    def name_of(parameters: Mapping[str, Any]) -> str:
+        searched, first = ("block_bytes", "block_interval_ms", "batch_delay_ms"), results.rows[0]
+        return "defaults" if all(parameters[name] == first[name] for name in searched) else "winner"
+
+    curves: dict[str, list[tuple[float, float]]] = {"defaults": [], "winner": []}
+    for row in sorted(results.rows, key=lambda row: row["offered_per_s"]):
+        if row["phase"] != "search" and type(row["latency_ms"]) is float:
+            curves[name_of(row)].append((row["committed_per_s"], row["latency_ms"]))
+    heights = [results.arguments["objective_ms"], *(ms for points in curves.values() for _, ms in points)]
+    yield plot(
+        f"Latency (p{results.arguments['percentile']:g}) against throughput",
+        "trades committed per second",
+        "milliseconds",
+        [Line(name, tuple(points)) for name, points in curves.items()],
+        log_y=max(heights) > 10 * min(heights),
+        limit=("objective", heights[0]),
+    )
+    confirming = [(name_of(run["plan"]["parameters"]), run) for run in runs if run["phase"] == "confirm"]
+    if stages := [row for name in curves for row in stage_rows(name, (run for of, run in confirming if of == name))]:
+        named = [{**row, "arrivals": f"{row['arrivals']}, {row['near']}"} for row in stages]
+        yield stages_plot("Where the time goes in the confirming runs", named)
+
+
 def _curves(title: str, runs: Sequence[Mapping[str, Any]]) -> str:
     """Of the runs that were right, and whose generator was not too late: the others have no figures."""
     merged: dict[str, Histogram] = {}
@@ -254,5 +279,6 @@ PLOTS: dict[str, Callable[[Results, Sequence[Mapping[str, Any]]], Iterator[str]]
     "finality": _finality_plots,
     "gossip": _gossip_plots,
     "capacity": _capacity_plots,
+    "tune": _tune_plots,
 }
 """Plots by kind of results."""

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from p2pledger.bench import capacity, finality, gossip, storage
+from p2pledger.bench import capacity, finality, gossip, storage, tune
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.results import Results
 from p2pledger.primitives.errors import InvalidInput
@@ -27,6 +27,8 @@ def run_again(before: Results, folder: Path, progress: Progress) -> Results:
                 measure = partial(capacity.measure_capacity, capacity.Settings.of(before.arguments))
             case "storage":
                 measure = partial(storage.measure_storage, storage.Settings.of(before.arguments))
+            case "tune":
+                measure = partial(tune.tune, tune.Settings(**before.arguments))
             case _:
                 raise _unknown(before.kind)
     except (KeyError, TypeError) as error:

@@ -26,12 +26,13 @@ def fresh_run(
     progress: Progress,
     within_s: float | None = None,
     command: Sequence[str] = _WORKER,
+    stop_within_s: float = _END_WITHIN_S,
 ) -> dict[str, Any]:
     """The values of one run (``Run.values``). P2PLedgerError as the run raised it, or where its process just ended.
 
     An interruption is passed on, and waits until the run's cluster is down. So does the end of ``within_s``: what has
-    not ended by then is interrupted, and raises with the code ``overdue`` half a minute later at most. ``command`` is
-    the program that is given the plan on its input.
+    not ended by then is interrupted, and raises with the code ``overdue``; it is killed if it has not stopped
+    ``stop_within_s`` later. ``command`` is the program that is given the plan on its input.
     """
     process = subprocess.Popen(
         list(command), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
@@ -46,7 +47,7 @@ def fresh_run(
 
     alarms = []
     if within_s is not None:
-        alarms = [Timer(max(0.0, within_s), interrupt), Timer(max(0.0, within_s) + _END_WITHIN_S, process.kill)]
+        alarms = [Timer(max(0.0, within_s), interrupt), Timer(max(0.0, within_s) + stop_within_s, process.kill)]
     for alarm in alarms:
         alarm.daemon = True
         alarm.start()

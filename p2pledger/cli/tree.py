@@ -98,6 +98,7 @@ _COMMANDS: Final = {
     ),
     Heading.MEASURE: (
         _Entry("bench", "measurement.bench:app"),
+        _Entry("tune", "measurement.tune:tune", "Find the parameters with the lowest latency."),
         _Entry("sim", "measurement.sim:app"),
     ),
 }

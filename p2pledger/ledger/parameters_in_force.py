@@ -26,7 +26,7 @@ from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import ParameterRow, Table, parameter_key
 from p2pledger.primitives.chain.parameters import MOST_BLOCK_BATCHES, Parameters
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.chain.work import DUE_WORK, LEAST_BLOCK_WORK
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import form_of
@@ -175,6 +175,14 @@ def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, i
         raise Refused(Reason.BAD_PARAMETER, f"least_fee: too few voters could pay it {_OPERATIONS_AFFORDED} times")
     for name, value in changes.items():
         books.put(ParameterRow, KEYS[name], ParameterRow(value))
+
+
+def objection_to_vote(parameters: Parameters, name: str) -> str:
+    """Return why a vote in a simplex consortium could not set ``name`` to its value in ``parameters``, or ""."""
+    place = BlockContext(1, 0, Chainspec("simplex", 0, parameters, bytes(8)), NEWEST_RULES)
+    conditions = _conditions(parameters, CapacityTerms(), place.spec)
+    broken = (why for names, holds, why in conditions if not holds and name in names)
+    return _objection(name, getattr(parameters, name), place) or next(broken, "")
 
 
 def _objection(name: str, value: int, place: BlockContext) -> str:

@@ -105,7 +105,7 @@ def show(results: Results, as_json: bool) -> None:
         raise SystemExit(1)
 
 
-def tell(results: Results, as_json: bool) -> bool:
+def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
     """The rows of finished results; their page is written. With --json the last line is one object.
 
     Whether everything in them is correct: a fast wrong run has failed.
@@ -125,7 +125,7 @@ def tell(results: Results, as_json: bool) -> bool:
     print(results.note)
     if results.rows:
         print(_rows_text(results.rows))
-    for name, value in results.summary.items():
+    for name, value in results.summary.items() if with_summary else ():
         if name == "stages":
             print(f"\nWhere the time of a trade goes:\n{_rows_text(value)}")
         else:

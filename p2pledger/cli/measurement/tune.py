@@ -1,0 +1,67 @@
+"""p2pledger tune: find the parameters with the lowest latency at a rate (docs/operating/tuning.md)."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from p2pledger.cli.measurement.bench_options import NetworkOption, OutOption, Watched, folder_of, read_network, tell
+from p2pledger.cli.options import JsonOption
+from p2pledger.cli.output import ExitCode, command, say
+from p2pledger.cli.shared.overrides import SetOption, read_overrides
+
+
+@command
+def tune(
+    rate: Annotated[float, typer.Option("--rate", help="Trades per second.")],
+    objective: Annotated[float, typer.Option("--objective", metavar="MS", help="The latency to stay within.")],
+    percentile: Annotated[
+        float, typer.Option("--percentile", help="Per cent of the trades that must meet the objective.")
+    ] = 99.0,
+    budget: Annotated[float, typer.Option("--budget", metavar="SECONDS", help="The longest that it may take.")] = 600.0,
+    workload: Annotated[str, typer.Option("--workload", metavar="NAME", help="As for 'bench finality'.")] = "dvp",
+    arrivals: Annotated[str, typer.Option("--arrivals", help="poisson or fixed.")] = "poisson",
+    validators: Annotated[int, typer.Option("--validators", "-n", min=1, help="Validators, each a process.")] = 4,
+    network: NetworkOption = None,
+    set_options: SetOption = None,
+    by: Annotated[str, typer.Option("--by", metavar="MEMBER", help="The member in the printed proposal.")] = "CCDC",
+    seed: Annotated[int, typer.Option("--seed", help="Of trades and arrivals.")] = 1,
+    out: OutOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Search block size, block interval and batch delay for the lowest latency at a rate.
+
+    It runs local simplex clusters, confirms the winner against the defaults, names the bottleneck, and prints the
+    genesis options and the proposal that apply the result. --set fixes a parameter. Exit code 1 unless the objective
+    is met.
+
+    \b
+    Examples: p2pledger tune --rate 500 --objective 100
+              p2pledger tune --rate 2000 --objective 800 --network network.toml --set batch_delay_ms=50 --json
+    """
+    from p2pledger.bench import tune as tuning
+
+    manifest, fixed = "" if network is None else read_network(network), read_overrides(set_options)
+    settings = tuning.Settings(
+        rate, objective, percentile, budget, workload, arrivals, validators, manifest, fixed, seed, by
+    )
+    folder = folder_of("tune", out)
+    try:
+        with Watched() as watched:
+            results = tuning.tune(settings, folder, watched)
+    except KeyboardInterrupt:
+        if (folder / "report.html").exists():
+            say(f"the runs so far are in {folder}")
+        raise
+    is_correct = tell(results, as_json, with_summary=False)
+    summary = results.summary
+    if not as_json:
+        print(f"\n{summary['findings']}\n")
+        if summary["gain"] != "confirmed":
+            print("A network that has other values gets the measured ones as follows.")
+        print(f"For a new network, add to 'genesis draft' or 'cluster up':\n  {summary['genesis_options']}")
+        if summary["proposal"]:
+            print(f"For a running network:\n  {summary['proposal']}")
+    if not is_correct or summary["objective"] != "met":
+        raise SystemExit(ExitCode.FAILED)

@@ -1,0 +1,129 @@
+"""``p2pledger tune``: its output on a fake cluster, the printed commands on a real one, and Ctrl-C in a real run."""
+
+import os
+import shlex
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from p2pledger.bench.results import Results
+from p2pledger.bench.settlement_run import Plan
+from p2pledger.cluster.consortium import load_genesis
+from tests.bench.surfaces import Surface, valley
+from tests.cli.commands import environment
+
+
+@pytest.fixture
+def tune(p2pledger, monkeypatch, tmp_path):
+    surface = Surface(valley, overhead_s=-30)  # Its runs take no time on the real clock.
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(
+        "p2pledger.bench.tune.fresh_run",
+        lambda kind, plan, progress, within_s, **_: surface.measure("", Plan(**plan), within_s),
+    )
+    return lambda *options: p2pledger("tune", "--rate", 500, "--objective", 150, *options)
+
+
+def test_it_reports_in_words_in_json_and_on_a_page(tune, p2pledger):
+    done = tune("--out", "first")
+    assert done.code == 0
+    assert "confirm: block_bytes=" in done.talk
+    assert all(words in done.data for words in ("Use block_bytes=", "is met", "Bottleneck: ", "proposal make --set"))
+    page = Path("first/report.html").read_text(encoding="utf-8")
+    assert all(
+        words in page for words in ("(p99) against throughput", ">defaults<", ">winner<", ">objective<", "winner, p99")
+    )
+    again = p2pledger("bench", "rerun", "first", "--json").values
+    assert (again["schema"], again["gain"]) == ("p2pledger.bench.tune/1", "confirmed")
+    assert again["genesis_options"] in done.data
+    missed = tune("--objective", 20, "--json")
+    assert (missed.code, missed.values["objective"]) == (1, "out_of_reach")
+
+
+@pytest.mark.parametrize(
+    ("options", "code", "message"),
+    [
+        ("--budget 20", 2, "a budget of 20 s is too small"),
+        ("--budget 0", 2, "the budget must be"),
+        ("--rate 0", 2, "the rate must be"),
+        ("--rate 1e9 --budget 1e9", 2, "does not fit into this machine's memory"),
+        ("--objective -1", 2, "the objective must be"),
+        ("--objective 1e18", 2, "at most"),
+        ("--percentile 0.99", 2, "at least 50 and below 100"),
+        ("--percentile 100", 2, "at least 50 and below 100"),
+        ("-n 41", 2, "41 validators are not possible"),
+        ("--arrivals burst", 2, "poisson or fixed"),
+        ("--workload dvpp", 2, "Did you mean dvp?"),
+        ("--network missing.toml", 2, "cannot be read"),
+        ("--set batch_delay=5", 2, "Did you mean batch_delay_ms?"),
+        ("--set block_bytes=5", 3, "do not nest"),
+        ("--set block_bytes=999999 --set block_interval_ms=5 --set batch_delay_ms=5", 2, "nothing to search"),
+    ],
+)
+def test_bad_input_is_refused_before_anything_is_written(tune, tmp_path, options, code, message):
+    done = tune(*options.split())
+    assert (done.code, list(tmp_path.iterdir())) == (code, [])
+    assert message in done.talk
+
+
+@pytest.mark.slow
+def test_the_printed_options_and_proposal_work_when_pasted(tune, p2pledger):
+    told = tune("--set", "batch_delay_ms=7", "--set", "epoch_blocks=99", "--json").values
+    options, recommended = shlex.split(told["genesis_options"]), told["recommended"]
+
+    def run(*words):
+        done = p2pledger(*words)
+        assert done.code == 0, done.talk
+        return done
+
+    run("node", "init", "Alpha", "-d", "alpha", "--address", "127.0.0.1:17400", "--role", "bank")
+    founded = run("genesis", "draft", "founding.toml", "alpha/card.toml", "--name", "bonds", *options, "--json").values
+    assert recommended.items() <= founded["parameters"].items()
+    try:
+        # A later --set wins, which leaves the vote something to change.
+        run("cluster", "up", "-n", 1, "--no-explorer", "--detach", *options, "--set", "block_interval_ms=3")
+        assert load_genesis(Path("p2pledger-cluster")).parameters.batch_delay_ms == 7
+        run(*shlex.split(told["proposal"])[1:])
+        run("proposal", "vote", 1, "yes", "--by", "CCDC")
+        run("proposal", "show", 1, "--wait")
+        in_force = run("rulebook", "--json").values["rules"]["parameters"]
+    finally:
+        p2pledger("cluster", "down")
+    assert {name: in_force[name]["value"] for name in recommended} == recommended
+
+
+def processes_below(folder):
+    """The processes that name this folder in their command line, as nodes do."""
+    found = []
+    for path in Path("/proc").glob("[0-9]*/cmdline"):
+        with suppress(OSError):
+            if os.fsencode(folder) in path.read_bytes():
+                found.append(path.parent.name)
+    return found
+
+
+@pytest.mark.slow
+def test_ctrl_c_in_a_real_run_keeps_the_earlier_ones_and_leaves_no_process(tmp_path, tmp_path_factory):
+    temporary = tmp_path_factory.mktemp("nodes")
+    options = "tune --rate 30 --objective 200 --percentile 50 -n 1 --budget 130 --out out"
+    with subprocess.Popen(
+        [sys.executable, "-m", "p2pledger", *options.split()],
+        cwd=tmp_path, env=environment(TMPDIR=str(temporary)), stderr=subprocess.PIPE, text=True,
+    ) as process:  # fmt: skip
+        assert any("search: " in line for line in process.stderr)
+        while not list(temporary.glob("*/cluster/*/*/trace.csv")):  # A node of the second run is up.
+            with pytest.raises(subprocess.TimeoutExpired):
+                process.wait(0.05)
+        assert processes_below(temporary)
+        process.send_signal(signal.SIGINT)
+        talk = process.stderr.read()
+    assert (process.returncode, talk) == (130, "the runs so far are in out\ninterrupted\n")
+    assert (processes_below(temporary), list(temporary.iterdir())) == ([], [])
+    results = Results.open(tmp_path / "out")
+    assert (results.status, results.rows[0]["correct"], next(results.runs())["phase"]) == ("partial", True, "search")
+    assert results.rows[0]["latency_ms"] > 0
+    assert "<b>partial</b>" in (tmp_path / "out/report.html").read_text(encoding="utf-8")
