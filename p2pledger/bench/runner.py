@@ -52,7 +52,7 @@ def fresh_run(
         alarm.daemon = True
         alarm.start()
     try:
-        with process.stdin:
+        with suppress(BrokenPipeError), process.stdin:  # A process that has ended is reported below.
             json.dump({"kind": kind, "plan": dict(plan)}, process.stdin)
         values: dict[str, Any] | None = None
         for line in process.stdout:
