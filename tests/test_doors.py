@@ -12,7 +12,6 @@ TESTS = Path(__file__).parent
 ALLOWED = {
     "cli/test_market.py": 1,
     "ledger/market/test_version_differences.py": 1,
-    "ledger/market/walk/walker.py": 4,  # It caches decoded rows, for the speed of long runs.
     "network/test_hostile.py": 2,
     "network/test_tls.py": 13,
     "network/test_transport.py": 13,

@@ -146,10 +146,11 @@ def _row_of(kind: type[RowT], noted: Noted) -> RowT | None:
     """A row as one of this kind: a table may be read by another kind than it was written by."""
     if noted is None or isinstance(noted, kind):
         return noted
-    return _decoded(kind, _bytes_of(noted))
+    return decoded_row(kind, _bytes_of(noted))
 
 
-def _decoded(kind: type[RowT], stored: bytes) -> RowT:
+def decoded_row(kind: type[RowT], stored: bytes) -> RowT:
+    """Decode a row of the state. Raise BrokenState if it is invalid."""
     decode: Callable[[bytes], RowT] = _DECODERS.get(kind, kind.decode)
     try:
         return decode(stored)
@@ -212,7 +213,7 @@ class Books:
         elif key in seen:
             return seen[key]
         stored = self._state.get(kind.table, _checked(kind.table, key))
-        row = seen[key] = None if stored is None else _decoded(kind, stored)
+        row = seen[key] = None if stored is None else decoded_row(kind, stored)
         return row
 
     def put(self, kind: type[RowT], key: bytes, row: RowT | None) -> None:
@@ -240,6 +241,16 @@ class Books:
         for key in reversed(written):
             if (row := _row_of(kind, journal[key])) is not None:
                 yield key, row
+
+    def encoded_rows(self, table: Table, limit: int) -> tuple[tuple[bytes, bytes], ...]:
+        """Return (key, bytes) of all rows of a small table, in key order. ``limit`` is its usual bound."""
+        stored = self._state.scan(table, b"", None, limit + 1)
+        if len(stored) > limit:
+            stored = list(_stored(self._state, table, b"", None))
+        if journal := self._journal.get(table):
+            merged: dict[bytes, Noted] = {**dict(stored), **journal}
+            stored = sorted((key, _bytes_of(row)) for key, row in merged.items() if row is not None)
+        return tuple(stored)
 
     def is_empty(self, table: Table, prefix: bytes = b"") -> bool:
         """Whether a table has no rows with this prefix, and these books have not written to it. Else ask ``rows``."""

@@ -407,9 +407,11 @@ int p2l_venue_is_on(const struct p2l_conditions *conditions, const uint8_t *venu
     return p2l_read_versioned(&reader, 3) && p2l_read_head(&reader, &head) ? head == 0xc3 : -1;
 }
 
-/* Whether a permission concerns this account, party, amount and time: 1, 0, or -1 if that cannot be read. */
+/* Whether a permission concerns this account, party, amount and time: 1, 0, or -1 if that cannot be read. `roles` keeps the
+ * answers of has_role, plus 2, because hundreds of permissions may ask for the same few. */
+enum { ROLES_KEPT = 32 };
 static int concerns(const struct p2l_conditions *conditions, const struct permission *permission,
-                    const uint8_t *account, const uint8_t *party, uint64_t amount)
+                    const uint8_t *account, const uint8_t *party, uint64_t amount, uint8_t roles[ROLES_KEPT])
 {
     if (permission->party != NULL && memcmp(permission->party, account, 32) != 0 &&
         (party == NULL || memcmp(permission->party, party, 32) != 0))
@@ -418,7 +420,13 @@ static int concerns(const struct p2l_conditions *conditions, const struct permis
         return 0;
     if (permission->most_amount != 0 && (amount > permission->most_amount) != (permission->denies != 0))
         return 0;
-    return permission->role == 0 ? 1 : has_role(conditions, party, permission->role);
+    if (permission->role == 0)
+        return 1;
+    if (permission->role >= ROLES_KEPT)
+        return has_role(conditions, party, permission->role);
+    if (roles[permission->role] == 0)
+        roles[permission->role] = (uint8_t)(has_role(conditions, party, permission->role) + 2);
+    return roles[permission->role] - 2;
 }
 
 int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account,
@@ -428,6 +436,7 @@ int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, cons
     struct p2l_span instrument_class = {(const uint8_t *)"", 0};
     struct p2l_reader reader;
     int is_closed = 0, is_allowed = 0;
+    uint8_t roles[ROLES_KEPT] = {0};
     if (conditions->permissions_read == 0)
         conditions->permissions_read = read_permissions(conditions) ? 1 : -1;
     if (conditions->permissions_read < 0)
@@ -441,10 +450,11 @@ int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, cons
         const struct permission *permission = &conditions->permissions[i];
         int does;
         if (!(permission->operations & operation_bit(operation)) || permission->class_size > instrument_class.size ||
-            memcmp(permission->instrument_class, instrument_class.data, permission->class_size) != 0 ||
+            (permission->class_size > 0 &&
+             memcmp(permission->instrument_class, instrument_class.data, permission->class_size) != 0) ||
             (permission->keeper != NULL && (asset == NULL || memcmp(permission->keeper, asset + 12, 4) != 0)))
             continue;
-        does = concerns(conditions, permission, account, party, amount);
+        does = concerns(conditions, permission, account, party, amount, roles);
         if (does < 0 || (does && permission->denies))
             return 0;
         is_closed |= !permission->denies;

@@ -21,10 +21,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import lru_cache
+from itertools import compress
+from operator import not_
 from typing import TYPE_CHECKING, ClassVar, Final, Self
 
 from p2pledger._moved import moved_names
-from p2pledger.ledger.books import Books
+from p2pledger.ledger.books import Books, decoded_row
 from p2pledger.ledger.market.conditions.instruments import class_of, holds_until
 from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.conditions.rulebook import Article, article_of, as_voted
@@ -66,6 +68,7 @@ PLAIN: Final = frozenset(kind.code for kind in (tx.Transfer, tx.Lock, tx.Issue, 
 
 _FIRST_MARKET_CODE: Final = 32
 """Code from which on operations are the market's, and their rules ask for permission."""
+_ROLE_NAMES: Final = tuple(number.name.lower() for number in sorted(RoleNumber))
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,8 +100,8 @@ class Permission(TableRow):
         """Why it does not concern an actor and amount at a time; empty where it does."""
         if self.party and self.party not in (actor, party):
             return "concerns another party"
-        if self.role and self.role.role not in roles:
-            return f"concerns parties of role {self.role.name.lower()}"
+        if self.role and _ROLE_NAMES[self.role] not in roles:
+            return "concerns parties of role " + _ROLE_NAMES[self.role]
         if time_ms < self.from_ms:
             return "does not hold yet"
         if not holds_until(self.until_ms, time_ms):
@@ -179,7 +182,9 @@ def require(
     """
     if operation in OPERATIONS and article_of(operation).open_to_all and books.is_empty(Table.PERMISSIONS):
         return article_of(operation).name  # As in most networks: there is nothing to be weighed.
-    decision = explain(books, place, actor, operation, asset=asset, register=register, amount=amount)
+    decision = explain(
+        books, place, actor, operation, asset=asset, register=register, amount=amount, with_weighed=False
+    )
     if not decision.allowed:
         raise Refused(Reason.NOT_PERMITTED, rule=decision.rule)
     return decision.rule
@@ -194,6 +199,7 @@ def explain(
     asset: bytes | None = None,
     register: bytes | None = None,
     amount: int = 0,
+    with_weighed: bool = True,
 ) -> Decision:
     """The decision that ``require`` acts upon, as a value."""
     if operation not in OPERATIONS:
@@ -207,31 +213,39 @@ def explain(
     if not _grants(books, article, party or actor, roles, register):
         return Decision(False, article.name, _missing(article), article.name, party, roles)
 
-    permissions = tuple(permissions_of(books))
-    instrument_class = class_of(books, asset) if asset is not None and permissions else ""
-    weighed, allowing = [], ""
-    for name, permission in permissions:
-        if permission.covers(operation, instrument_class, register or b""):
-            why_not = permission.weigh(actor, party, roles, amount, place.time_ms)
-            weighed.append(Weighed(name, permission.effect, why_not))
-            if not why_not and permission.effect is Effect.ALLOW:
-                allowing = allowing or name
-    for item in weighed:
-        if item.effect is Effect.DENY and not item.why_not:
-            why = "a permission denies it"
-            return Decision(False, item.name, why, article.name, party, roles, tuple(weighed))
+    rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
+    instrument_class = class_of(books, asset) if asset is not None and rows else ""
+    scope, time_ms = _in_scope(rows, operation, instrument_class, register or b""), place.time_ms
+    why_nots = [permission.weigh(actor, party, roles, amount, time_ms) for _, permission in scope]
+    weighed: tuple[Weighed, ...] = ()
+    if with_weighed:
+        weighed = tuple(Weighed(name, row.effect, why) for (name, row), why in zip(scope, why_nots, strict=True))
+    allowing = ""
+    for name, permission in compress(scope, map(not_, why_nots)):
+        if permission.effect is Effect.DENY:
+            return Decision(False, name, "a permission denies it", article.name, party, roles, weighed)
+        allowing = allowing or name
     if not allowing:
-        closing = [item for item in weighed if item.effect is Effect.ALLOW]
-        if closing:
-            why = f"what is allowed here {closing[0].why_not}"
-            return Decision(False, closing[0].name, why, article.name, party, roles, tuple(weighed))
+        allows = Effect.ALLOW
+        for (name, permission), why_not in zip(scope, why_nots, strict=True):
+            if permission.effect is allows:
+                return Decision(False, name, f"what is allowed here {why_not}", article.name, party, roles, weighed)
     if allowing:
         why = "a permission allows it"
     elif article.open_to_all:
         why = "the rulebook leaves it to those who sign, as the operation's own rule says; no permission is in the way"
     else:
         why = "the rulebook allows it, and no permission is in the way"
-    return Decision(True, allowing or article.name, why, article.name, party, roles, tuple(weighed))
+    return Decision(True, allowing or article.name, why, article.name, party, roles, weighed)
+
+
+@lru_cache(maxsize=64)
+def _in_scope(
+    rows: tuple[tuple[bytes, bytes], ...], operation: int, instrument_class: str, register: bytes
+) -> tuple[tuple[str, Permission], ...]:
+    """Return the permissions that cover an operation, with their names. A block asks for the same ones many times."""
+    named = ((key.rstrip(b"\0").decode(), decoded_row(_Stored, row).permission) for key, row in rows)
+    return tuple(each for each in named if each[1].covers(operation, instrument_class, register))
 
 
 def _grants(books: Books, article: Article, party: bytes, roles: tuple[str, ...], register: bytes | None) -> bool:

@@ -167,8 +167,8 @@ def walk(seed: int, steps: int, *, is_fast: bool = False) -> Tally:
 @contextmanager
 def cached_rows() -> Iterator[None]:
     """Decode equal bytes of a row once. Rows are immutable, and rules, draws and checks all read the same ones."""
-    decoded, books._decoded = books._decoded, lru_cache(maxsize=20_000)(books._decoded)
+    decoded, books.decoded_row = books.decoded_row, lru_cache(maxsize=20_000)(books.decoded_row)
     try:
         yield
     finally:
-        books._decoded = decoded
+        books.decoded_row = decoded
