@@ -24,6 +24,7 @@ from typing import Any, Final, Self
 
 import trio
 
+from p2pledger.bench.capacity_vote import VOTED_ONLY, put_in_force, terms_to_vote
 from p2pledger.bench.credit import CreditDesk
 from p2pledger.bench.histogram import Histogram
 from p2pledger.bench.instructions import ThousandLegs
@@ -131,7 +132,8 @@ class Plan:
         return list(Arrivals.parse(self.arrivals).due_s(self.seconds, self.seed)) or [0.0]
 
     def cluster_parameters(self) -> Parameters:
-        return development_parameters("consortium", self.engine, self.validators).overridden(self.parameters)
+        in_genesis = {name: value for name, value in self.parameters.items() if name not in VOTED_ONLY}
+        return development_parameters("consortium", self.engine, self.validators).overridden(in_genesis)
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,6 +255,9 @@ async def _run_on(
     meanwhile: _Task | None,
 ) -> Run:
     async with cluster, alarm() as sleep_until:
+        if terms := terms_to_vote(plan.parameters, cluster.genesis.parameters):
+            progress.say(f"voting for {', '.join(f'{name}={value}' for name, value in terms.items())}")
+            await put_in_force(cluster, terms)
         progress.say(f"opening the ledger: {source.world.assets_count:,} assets")
         await open_world(cluster, source.world, timeout_s=max(_OPEN_WITHIN_S, _FINALITIES * _final_s(plan)))
         async with cluster.connect() as client:

@@ -6,7 +6,6 @@ from the moment a trade was due, and a trade belongs to the phase in which it be
 
 from __future__ import annotations
 
-import os
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -15,6 +14,7 @@ from typing import Final
 
 import trio
 
+from p2pledger.bench.capacity_vote import vote
 from p2pledger.bench.workloads import BROKERS, workload
 from p2pledger.cluster.consortium import BANK
 from p2pledger.cluster.local import Cluster
@@ -24,9 +24,6 @@ from p2pledger.load.orders import OrderDesk
 from p2pledger.load.session import ClientSession
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.changes import SetParameter
-from p2pledger.primitives.market.governance import CastVote, Option, Propose
-from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["Phase", "Surge", "measure"]
 
@@ -104,30 +101,9 @@ async def measure(block_bytes: int, seconds: float, say: Callable[[str], None], 
             await load.opened.wait()
             await trio.sleep_until(load.started_s + vote_at * seconds)
             say(f"voting for blocks of {_FACTOR * block_bytes:,} bytes")
-            height = await _vote(cluster, _FACTOR * block_bytes)
+            height = await vote(cluster, {"block_bytes": _FACTOR * block_bytes})
     phases = _phases(load, height, block_bytes, seconds)
     return Surge(rate, load.count, load.result().committed, phases[0].seconds - vote_at * seconds, phases)
-
-
-async def _vote(cluster: Cluster, block_bytes: int) -> int:
-    """Proposes and accepts this capacity. Returns the height of the last block under the old one."""
-    consortium, voters = cluster.consortium, cluster.nodes[: cluster.genesis.validator_set.quorum]
-    option = Option("yes", (SetParameter("block_bytes", block_bytes).encode(),))
-    proposal = Propose(consortium.account(voters[0]), os.urandom(16), "Larger blocks", (option,))
-    heights = []
-    async with cluster.connect() as client:
-
-        async def send(name: str, operation: Operation) -> None:
-            payer, keys = consortium.account(name), [consortium.keypair(name)]
-            outcome = await client.transact([operation], payer, keys, timeout_s=_PATIENCE_S)
-            outcome.check()
-            heights.append(outcome.height)
-
-        await send(voters[0], proposal)
-        async with trio.open_nursery() as nursery:
-            for name in voters:
-                nursery.start_soon(send, name, CastVote(consortium.account(name), proposal.id, (1,)))
-    return max(heights) + 1  # The block after the deciding vote enacts it.
 
 
 def _phases(load: Load, last_old: int, block_bytes: int, seconds: float) -> tuple[Phase, ...]:

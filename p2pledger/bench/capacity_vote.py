@@ -1,0 +1,70 @@
+"""Changes parameters of a running cluster by a vote: the only way to set those that no genesis has."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from dataclasses import fields
+from typing import Final
+
+import trio
+
+from p2pledger.cluster.local import Cluster
+from p2pledger.ledger.parameters_in_force import CapacityTerms
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.changes import SetParameter
+from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.primitives.schema.forms import Operation
+
+VOTED_ONLY: Final = frozenset(item.name for item in fields(CapacityTerms))
+_PATIENCE_S: Final = 120.0
+
+
+def terms_to_vote(settings: Mapping[str, int], parameters: Parameters) -> dict[str, int]:
+    """Return the settings that need a vote. With ``elastic``, the terms that are left out get usual values."""
+    terms = {name: value for name, value in settings.items() if name in VOTED_ONLY}
+    if not terms.get("elastic"):
+        return terms
+    return {
+        "block_work": 500 * parameters.view_timeout_ms,
+        "elastic_min_bytes": parameters.max_batch_bytes,
+        "elastic_max_bytes": 2 * parameters.block_bytes,
+        "elastic_step_bytes": parameters.max_batch_bytes,
+        "latency_objective_ms": 500,
+        "latency_band_ms": 100,
+        **terms,
+    }
+
+
+async def vote(cluster: Cluster, changes: Mapping[str, int]) -> int:
+    """Propose and accept new values. Return the height of the last block under the old ones."""
+    consortium, voters = cluster.consortium, cluster.nodes[: cluster.genesis.validator_set.quorum]
+    option = Option("yes", tuple(SetParameter(name, value).encode() for name, value in changes.items()))
+    proposal = Propose(consortium.account(voters[0]), os.urandom(16), "Capacity", (option,))
+    heights = []
+    async with cluster.connect() as client:
+
+        async def send(name: str, operation: Operation) -> None:
+            payer, keys = consortium.account(name), [consortium.keypair(name)]
+            outcome = await client.transact([operation], payer, keys, timeout_s=_PATIENCE_S)
+            outcome.check()
+            heights.append(outcome.height)
+
+        await send(voters[0], proposal)
+        async with trio.open_nursery() as nursery:
+            for name in voters:
+                nursery.start_soon(send, name, CastVote(consortium.account(name), proposal.id, (1,)))
+    return max(heights) + 1  # The block after the deciding vote enacts it.
+
+
+async def put_in_force(cluster: Cluster, changes: Mapping[str, int]) -> None:
+    """Vote, and wait until a node reports the new values."""
+    await vote(cluster, changes)
+    async with cluster.connect() as client:
+        with trio.move_on_after(_PATIENCE_S):
+            while True:
+                if changes.items() <= {(line.name, line.value) for line in (await client.capacity()).parameters}:
+                    return
+                await trio.sleep(0.05)
+    raise InvalidInput(f"the vote on {', '.join(changes)} was accepted, but not enacted", code="usage")
