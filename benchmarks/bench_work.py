@@ -1,50 +1,60 @@
-"""What each operation costs in the rules in Python, beside the work that it is charged (docs/operating/capacity.md).
+"""Compares execution time with the work that is charged (docs/operating/capacity.md).
 
-    python benchmarks/bench_work.py [--steps 3000]
+    python benchmarks/bench_work.py [--only-blocks] [--block-work 500000] [--steps 3000]
 
-Operations come from the walk of the tests, which meets all of them, and from cases at the limits of the rules. Each
-is timed by processor time, and the fastest of three tries counts. For each kind the case that comes nearest to its
-charge is printed. Full blocks follow. The exit code is 1 if anything took longer than it is charged.
+First come full blocks of ordinary, refused and guarded transactions, each executed once, against half a default view.
+
+Then each operation runs in the rules in Python. Operations come from the walk of the tests, which meets all of them,
+and from cases at the limits of the rules. The fastest of three tries counts. For each kind the case that comes nearest
+to its charge is printed.
+
+All times are processor time. The exit code is 1 if a block exceeds half a view, or an operation its charge.
 """
 
 from __future__ import annotations
 
 import argparse
+import struct
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from hashlib import sha256
+from itertools import cycle
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.capacity import DueBudget
+from p2pledger.ledger.capacity import DueBudget, block_limits
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.holders import MOST_COUNTED
+from p2pledger.ledger.market.conditions.permissions import MOST_PERMISSIONS
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Holding, Table, holding_key
 from p2pledger.ledger.transition import execute_block, execute_block_in_python
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import OPERATIONS, Transfer, read_operation
 from p2pledger.primitives.chain.work import COSTS, DEFAULT_WORK, DUE_WORK, LEGS_INCLUDED, WORK
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Instruct, Leg, LockInstruction, Origin, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
-from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, account
+from tests.ledger.guarded_world import ALICE, BOB, CAROL, FROZEN, PERMISSIONED, RULED, batch, guarded_world, next_header
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, OTHER_CASH, World, account
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk.room import SeededDice
 from tests.ledger.market.walk.stage import Stage, crowd, founded, opened
 from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker
-
-BLOCK_WORK = 500_000
-ALICE, BOB = account("alice"), account("bob")
 
 
 @dataclass(frozen=True)
@@ -132,38 +142,108 @@ def at_the_limits() -> list[Case]:
     return cases + timed(stage, [SetHolderRules(account("csdc"), BOND, most_holders=10**6)], must_succeed=True)
 
 
-def full_blocks() -> list[Case]:
+def full_block(world: World, template: bytes, *, is_copied: bool = False) -> list[core.Columns]:
+    """As many transactions like this one as a block holds, from four makers. Execution reads no signature."""
+    limits, network_id = block_limits(world.version), world.spec.network_id
+    work = sum(core.scan_transactions([template], network_id, LIMITS)[0].work(COSTS))
+    count = min(limits.work // work, limits.size_bytes // len(template))
+    salt = world.salt.to_bytes(16, "big")
+    signed = [template.replace(salt, (2**99 + (0 if is_copied else at)).to_bytes(16, "big")) for at in range(count)]
+    size = max(1, min(count // 4, 250_000 // len(template)))
+    pieces = zip(range(0, count, size), cycle(("csdc", "ccdc", "pboc", "icbc")))
+    return [core.scan_batch(batch(world, maker, signed[at : at + size]), network_id, LIMITS) for at, maker in pieces]
+
+
+def with_permissions(world: World) -> World:
+    """The most permissions that a ledger may have. All cover every bulk operation, and all must be weighed."""
+    codes, operator = (1, 2, 50, 52, 56, 57, 58), account("operator")
+    for number in range(MOST_PERMISSIONS - 1):
+        world.do(SetPermission(operator, f"rule {number}", Effect.DENY, RoleNumber.BROKER, b"", codes), "operator")
+    return world
+
+
+def worst_blocks(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
+    def trade(asset: bytes, buyer: bytes = BOB, price: int = 1) -> list[Operation]:
+        return [Transfer(buyer, ALICE, CASH, price), Transfer(ALICE, buyer, asset, 1)]
+
+    def instruct(asset: bytes) -> Instruct:
+        legs, day = (Leg(ALICE, BOB, asset, 1), Leg(BOB, ALICE, CASH, 1)), world.now_ms // DAY_MS
+        return Instruct(ALICE, (world.salt + 1).to_bytes(16, "big"), Origin.PARTY, b"", "", day, day, "", 0, 2, legs)
+
+    def offer(by: bytes, lots: int) -> PlaceOffer:
+        return PlaceOffer(by, bytes(16), BOND, 1, CASH, 1, lots, world.now_ms + DAY_MS, b"")
+
+    world.do(offer(ALICE, 1_000), "alice")
+    cases: dict[str, Callable[[], Sequence[Operation]]] = {
+        "trades": lambda: trade(BOND),
+        "trades within holder rules": lambda: trade(RULED),
+        "64 transfers within holder rules": lambda: [Transfer(ALICE, BOB, RULED, 1)] * 64,
+        "missing funds": lambda: trade(BOND, price=10**9),
+        "missing funds, holder rules": lambda: trade(RULED, price=10**9),
+        "refused by holder rules": lambda: trade(RULED, CAROL),
+        "refused by a permission": lambda: [Transfer(CAROL, BOB, PERMISSIONED, 1)],
+        "from a frozen account": lambda: [Transfer(FROZEN, BOB, BOND, 1)],
+        "to a frozen account": lambda: [Transfer(BOB, FROZEN, RULED, 1)],
+        "64 transfers, the last refused": lambda: [*[Transfer(ALICE, BOB, RULED, 1)] * 62, *trade(RULED, CAROL)],
+        "65 transfers, the last refused": lambda: [*[Transfer(ALICE, BOB, RULED, 1)] * 63, *trade(RULED, CAROL)],
+        "instructions": lambda: [instruct(BOND)],
+        "refused instructions": lambda: [instruct(OTHER_CASH)],
+        "refused offers": lambda: [offer(BOB, 10**9)],
+        "refused takers": lambda: [TakeOffer(offer(ALICE, 1_000).id, FROZEN, 1)],
+    }
+    signers = ("alice", "bob", "carol", "dave")
+    for what, operations in cases.items():
+        made = operations()
+        names = [name for name in signers if account(name) in encode([each.values() for each in made])]
+        yield what, full_block(world, world.signed(made, *names))
+    for asset, suffix in ((BOND, ""), (RULED, ", holder rules")):
+        yield f"wrong signers{suffix}", full_block(world, world.signed(trade(asset), "alice"))
+        yield f"duplicates{suffix}", full_block(world, world.signed(trade(asset), "alice", "bob"), is_copied=True)
+        world.height -= 1_000
+        expired = world.signed(trade(asset), "alice", "bob")
+        world.height += 1_000
+        yield f"expired{suffix}", full_block(world, expired)
+
+
+def full_blocks(block_work: int) -> bool:
+    """Print the time of each full block. Return whether all stay within half a view."""
+    half_ms, slowest_ms = Parameters().view_timeout_ms // 2, 0
+    for title, prepare in (("one permission", lambda world: world), ("256 permissions", with_permissions)):
+        world = prepare(guarded_world(block_work=block_work))
+        print(f"{'full blocks, ' + title:<36}{'count':>7}{'deferred':>10}{'ms':>6}  other receipts")
+        for what, batches in worst_blocks(world):
+            begun = time.thread_time_ns()
+            outcome = execute_block(world.version, batches, header=next_header(world), spec=world.spec)
+            took_ms = (time.thread_time_ns() - begun) // 1_000_000
+            reasons = Counter(Reason(code).title for code, _ in struct.iter_unpack(">HH", outcome.codes))
+            deferred, slowest_ms = reasons.pop("block_full", 0), max(slowest_ms, took_ms)
+            print(f"{what:<36}{len(outcome):>7,}{deferred:>10,}{took_ms:>6}  {', '.join(reasons)}")
+        print()
+    print(f"the slowest took {slowest_ms} ms; half a view is {half_ms} ms\n")
+    return slowest_ms <= half_ms
+
+
+def due_settlements() -> Case:
     stage = founded("pos").again()
     spec, header = stage.spec, stage.header(stage.now_ms + 1)
-
-    def block(operations: Callable[[int], Sequence[Operation]]) -> list[core.Columns]:
-        def columns(count: int) -> core.Columns:
-            signed = [stage.signed(operations(number), ("alice", "bob"), ALICE) for number in range(count)]
-            return core.scan_transactions(signed, spec.network_id, LIMITS)[0]
-
-        return [columns(BLOCK_WORK // sum(columns(1).work(COSTS)))]
-
-    trades = block(lambda _: (Transfer(ALICE, BOB, BOND, 1), Transfer(BOB, ALICE, CASH, 1)))
-    instructions = block(lambda number: (instruction(stage, 2, number),))
-    cases = []
-    for what, batches in (("trades", trades), ("instructions", instructions)):
-        for where, execute in (("the core", execute_block), ("Python", execute_block_in_python)):
-            run = partial(execute, stage.version, batches, header=header, spec=spec)
-            assert not any(run().codes)
-            title = f"a block of {batches[0].count:,} {what} in {where}"
-            cases.append(Case(title, fastest_us(run), BLOCK_WORK, len(batches[0].data)))
-    entered = execute_block(stage.version, instructions, header=header, spec=spec).version
+    signed = [stage.signed([instruction(stage, 2, number)], ("alice",), ALICE) for number in range(200)]
+    batches = [core.scan_transactions(signed, spec.network_id, LIMITS)[0]]
+    entered = execute_block(stage.version, batches, header=header, spec=spec).version
     later = replace(header, height=header.height + 1, view=header.view + 1, time_ms=header.time_ms + DAY_MS)
     due = partial(execute_block_in_python, entered, [], header=later, spec=spec)
-    cases.append(Case("a block of due settlements in Python", fastest_us(due), due().due.cost * DUE_WORK))
-    return [*cases, Case("counting the work of the trades", fastest_us(lambda: trades[0].work(COSTS)), BLOCK_WORK)]
+    return Case("a block of due settlements in Python", fastest_us(due), due().due.cost * DUE_WORK)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--steps", type=int, default=3_000, help="transactions of the walk")
-    steps = parser.parse_args().steps
-    blocks, cases = full_blocks(), at_the_limits() + walked(steps)
+    parser.add_argument("--block-work", type=int, default=500_000, help="the voted limit of the full blocks")
+    parser.add_argument("--only-blocks", action="store_true", help="leave out the single operations")
+    options = parser.parse_args()
+    are_fast = full_blocks(options.block_work)
+    if options.only_blocks:
+        return int(not are_fast)
+    blocks, cases = [due_settlements()], at_the_limits() + walked(options.steps)
     nearest = {case.what: case for case in sorted(cases, key=lambda case: case.took_us / case.charged)}
     print(f"{'':<42}{'bytes':>10}{'took, us':>10}{'charged':>10}")
     for case in [*(nearest[name] for name in sorted(nearest)), *blocks]:
@@ -171,7 +251,7 @@ def main() -> int:
         print(f"{case.what:<42}{case.size_bytes:>10,}{case.took_us:>10,}{case.charged:>10,}{mark}")
     if unmet := sorted(set(map(operation_name, OPERATIONS.values())) - set(nearest)):
         print(f"not met in so few steps: {', '.join(unmet)}")
-    return int(any(case.took_us > case.charged for case in cases + blocks))
+    return int(not are_fast or any(case.took_us > case.charged for case in cases + blocks))
 
 
 if __name__ == "__main__":

@@ -41,7 +41,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.ledger import elections
 from p2pledger.ledger.books import Books, Readable
-from p2pledger.ledger.capacity import DueBudget
+from p2pledger.ledger.capacity import DueBudget, block_limits
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.containment import (
     BULK_OPERATIONS,
@@ -63,6 +63,7 @@ from p2pledger.ledger.parameters_in_force import capacity_terms, spec_in_force
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.ledger.rules_in_force import require_known
+from p2pledger.ledger.surcharges import Guarding, Surcharges, guarding_of
 from p2pledger.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header
@@ -194,21 +195,23 @@ def _execute(
         told: dict[int, tuple[object, ...]] = {}
         dealings: list[tuple[int, bytes, bytes]] = []
         done = 0
-        fees = block_work = 0
+        fees = 0
+        works = [sum(columns.work(costs_in(place.rules_version))) if most_work else 0 for columns in batches]
+        block_work = sum([work for work in works if work <= most_work])
         budget = DueBudget(parameters.due_per_block - due.cost) if most_work else None
-        for columns in batches:
+        surcharges = None
+        if block_work and place.has(Gate.SURCHARGES):
+            surcharges = Surcharges(branch, batches, block_limits(parent).work, block_work)
+        for columns, work in zip(batches, works, strict=True):
             codes = bytearray(4 * columns.count)
             at = 0
-            if most_work:
-                work = sum(columns.work(costs_in(place.rules_version)))
-                if work > most_work:
-                    codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count
-                else:
-                    block_work += work
+            if work > most_work:
+                codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count
             while at < columns.count:
                 if in_bulk:
+                    mode = 0 if surcharges is None else surcharges.mode(columns.maker)
                     at = branch.execute_plain(
-                        columns, at, place.height, window, least_fee, codes, place.time_ms, place.rules_version
+                        columns, at, place.height, window, least_fee, codes, place.time_ms, place.rules_version, mode
                     )
                     if branch.dealings_written:
                         dealings.append((done, branch.dealings_written, branch.dealings_moved))
@@ -218,7 +221,14 @@ def _execute(
                     signed = SignedTransaction.decode(
                         columns.transaction(at), limit_bytes=limit_bytes, known_id=known_id
                     )
+                    guarding = guarding_of(Books(branch), signed.transaction) if surcharges else Guarding.UNGUARDED
+                    if surcharges and guarding and not surcharges.has_room(columns.maker):
+                        codes[4 * at : 4 * at + 4], told[done + at] = _BLOCK_FULL, ()
+                        at += 1
+                        continue
                     receipt, books, paid, rule = _execute_one(branch, signed, place, budget, faults)
+                    if surcharges:
+                        surcharges.charge(columns.maker, signed.transaction, guarding, succeeded=receipt.succeeded)
                     if books is not None:
                         books.post(branch)
                     told[done + at] = () if books is None else tuple(books.told)
@@ -234,6 +244,8 @@ def _execute(
         schedule_funded(last, place)
         last.post(branch)
         _pay_proposer(branch, header, parameters, fees + branch.fees_taken)
+        # One maker can spend only half of the budget, and that must count as a full block.
+        block_work += 2 * surcharges.spent if surcharges else 0
         count_block(parent, branch, place, sum(len(columns.data) for columns in batches), block_work)
         version = branch.commit()
     ids = b"".join([columns.ids for columns in batches])

@@ -43,7 +43,7 @@ PLACE_BYTES: Final = 16
 """Of a transaction in a list: 8 bytes of its identifier, and 8 that say where it is."""
 MOST_IN_BLOCK: Final = 1 << 24
 CACHE_KIB: Final = 32_768
-_FORGOTTEN: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE)
+_FORGOTTEN: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
 """Codes in a block that say nothing of what became of the transaction elsewhere."""
 _PAGE: Final = 500
 """Keys in one statement."""

@@ -47,7 +47,7 @@ ELASTIC = {
     "latency_objective_ms": 500,
     "latency_band_ms": 100,
 }
-PAYMENT = Transfer(ALICE, BOB, BOND, 1)
+PAYMENT, ISSUE = Transfer(ALICE, BOB, BOND, 1), Issue(BOND, ALICE, 1)
 
 
 @pytest.fixture
@@ -144,8 +144,8 @@ def test_both_cores_charge_every_operation_by_the_table() -> None:
         operation, (fixed, by_byte) = form_values.operation(kind, chance), WORK.get(operation_name(kind), DEFAULT_WORK)
         work = TRANSACTION_WORK + fixed + by_byte * len(encode(operation.values()))
         assert TRANSACTION_WORK < work <= LEAST_BLOCK_WORK
-        signed.append(Transaction(bytes(8), 1, bytes(16), ALICE, (operation, PAYMENT)).sign([key("alice")]))
-        wanted.append(work + WORK["transfer"][0])
+        signed.append(Transaction(bytes(8), 1, bytes(16), ALICE, (operation, ISSUE)).sign([key("alice")]))
+        wanted.append(work + WORK["issue"][0])
     for each in (core, _reference):
         columns, _ = each.scan_transactions(signed, bytes(8), LIMITS)
         assert columns.work(COSTS) == wanted

@@ -39,6 +39,7 @@ enum {
     GATE_NO_FAULT_NO_PENALTY = 5,
     GATE_PENALTIES_NEVER_LAPSE = 5,
     GATE_AFFIRM_WITHOUT_FEES = 5,
+    GATE_SURCHARGES = 5,
 };
 
 /* Operations. */

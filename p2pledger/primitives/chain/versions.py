@@ -74,6 +74,7 @@ class Gate(Enum):
     )
     PENALTIES_NEVER_LAPSE = 5, "A penalty waits for its reference price however long that takes."
     AFFIRM_WITHOUT_FEES = 5, "A side may affirm the digest of an instruction without the fees of other parties."
+    SURCHARGES = 5, "A simple transaction is charged little work, and a surcharge at execution if it meets flags."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

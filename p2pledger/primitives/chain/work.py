@@ -1,7 +1,9 @@
 """Work: a bound on a transaction's execution cost, computed from its bytes (docs/operating/capacity.md).
 
-One unit is a microsecond of the machine on which benchmarks/bench_work.py measured the rules in Python. The core is
-far faster, but any transaction may be left to Python: one that a guard refuses, for example.
+One unit is a microsecond of the machine on which benchmarks/bench_work.py measured. ``WORK`` covers the rules in
+Python. From rules version 5 on, a *simple* transaction, which has only transfers, locks and releases and at most 64 of
+them, is charged what the core takes. If the state makes it expensive, execution adds a surcharge
+(``ledger/surcharges.py``).
 
 The numbers are part of the rules. Changing one takes a gate and an entry in ``REVISED_WORK``.
 """
@@ -9,14 +11,14 @@ The numbers are part of the rules. Changing one takes a gate and an entry in ``R
 from __future__ import annotations
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cache
 from types import MappingProxyType
 from typing import Final
 
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.forms import Operation, operation_name
 
 __all__ = ["COSTS", "DEFAULT_WORK", "DUE_WORK", "LEAST_BLOCK_WORK", "LEGS_INCLUDED", "TRANSACTION_WORK", "WORK"]
 
@@ -30,6 +32,12 @@ TRANSACTION_WORK: Final = 100
 """A transaction without its operations."""
 DEFAULT_WORK: Final = (5_000, 3)
 """Of an operation that ``WORK`` does not name."""
+MAX_SIMPLE_OPERATIONS: Final = 64
+"""It bounds one surcharge. Both cores have the same number."""
+SIMPLE_TRANSACTION_WORK: Final = 2
+SIMPLE_OPERATION_WORK: Final = 5
+PERMISSION_WORK: Final = 2
+"""The surcharge for weighing one of the ledger's permissions against one operation."""
 
 _CLASSES: Final = {
     (400, 0): "pay stake unstake set_finality attest_latency",
@@ -58,13 +66,25 @@ REVISED_WORK: Final[Mapping[Gate, Mapping[str, tuple[int, int]]]] = {}
 
 @cache
 def costs_in(rules_version: int) -> bytes:
-    """Return the charges of a rules version as ``core.Columns.work`` takes them; code 0 is the transaction."""
+    """Return the charges of a rules version as ``core.Columns.work`` takes them; code 0 is the transaction.
+
+    The charges of simple transactions follow in a second table, where they differ.
+    """
     work = dict(WORK)
     for gate, revised in REVISED_WORK.items():
         if gate.applies(rules_version):
             work.update(revised)
     by_code = {code: work.get(operation_name(kind), DEFAULT_WORK) for code, kind in OPERATIONS.items()}
-    return b"".join(struct.pack(">II", *by_code.get(code, (TRANSACTION_WORK, 0))) for code in range(256))
+    costs = [by_code.get(code, (TRANSACTION_WORK, 0)) for code in range(256)]
+    if Gate.SURCHARGES.applies(rules_version):
+        costs += [(SIMPLE_TRANSACTION_WORK, 0), *[(SIMPLE_OPERATION_WORK, 0)] * 255]
+    return b"".join(struct.pack(">II", *cost) for cost in costs)
+
+
+def surcharge_of(operations: Sequence[Operation], permissions: int) -> int:
+    """Return the surcharge of a simple transaction in a ledger with so many permissions."""
+    each = (WORK[operation_name(type(operation))][0] + PERMISSION_WORK * permissions for operation in operations)
+    return TRANSACTION_WORK + sum(each)
 
 
 COSTS: Final = costs_in(NEWEST_RULES)

@@ -64,11 +64,11 @@ def dear_transfers(monkeypatch):
 def test_execution_pool_and_intake_charge_the_work_of_the_version(version, charge, reason):
     world = founded(rules_version=version)
     change(world, block_work=250_000)
-    sent = world.signed(PAYMENT, "alice")
+    sent = world.signed([PAYMENT] * 65, "alice")  # Too many for a simple transaction.
     assert struct.unpack_from(">II", work.costs_in(version), 8 * Transfer.code) == (charge, 0)
     assert world.block(sent)[0].reason.title == reason
     held = HeldBatch(b"", core.scan_transactions([sent], world.spec.network_id, LIMITS)[0], 0, 0)
-    assert [held.work_in(each) - work.TRANSACTION_WORK for each in (3, version)] == [700, charge]
+    assert [held.work_in(each) - work.TRANSACTION_WORK for each in (3, version)] == [65 * 700, 65 * charge]
     checked = check_transactions([sent], world.spec.network_id, world.spec.parameters, version, 250_000)
     assert bool(checked.reasons) is (reason != "ok")
 
