@@ -4,7 +4,8 @@ Imports point down, and layers on the same line never import each other. Imports
 TYPE_CHECKING count too, since they are dependencies as well.
 
     cli
-    bench   demo   sim     (sim drives the same peers as the server, without server, cluster or api)
+    bench   demo           (bench runs the simulator for its predictions)
+    sim                    (drives the same peers as the server, without server, cluster or api)
     pytest_plugin          (a market for tests)
     aio, sync              (the ledger for programs that do not run Trio)
     verification           (offline checks of stores, exports and the machine)
@@ -83,6 +84,7 @@ MAP["web"] |= {"reports", "iso20022"}
 MAP["verification"] = MAP["cluster"] | {"cluster", "data"}
 # On top of everything; the command line also starts measurements, demonstrations and simulations.
 MAP["bench"] = MAP["demo"] = frozenset(MAP) - {"sim", "_core", "_reference"}
+MAP["bench"] |= {"sim"}
 MAP["cli"] = frozenset(MAP) - {"_core", "_reference"}
 MAP["__main__"] = frozenset({"cli"})
 MAP["sync"] = frozenset({"primitives", "api", "cluster"})

@@ -620,6 +620,8 @@ class Machine:
     def _obey(self, effect: Effect) -> None:
         world = self.world
         match effect:
+            case Send(overtakes=True):
+                self._let_out(effect)
             case Send() | Disconnect():
                 if self._needed > self._synced and not self.sends_early:
                     self._gate.append((self._needed, effect))

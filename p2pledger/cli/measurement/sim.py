@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pledger.cli.measurement.predict import predict
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
 
@@ -496,6 +497,9 @@ def baseline(
             print(f"  {sentence}")
     if ledger.findings or not found.same_holdings:
         raise SystemExit(1)
+
+
+app.command()(predict)
 
 
 def _check(engine: str, plant: str) -> None:

@@ -1,0 +1,1 @@
+"""Predicts latency and capacity for networks that do not fit this machine (docs/operating/prediction.md)."""
