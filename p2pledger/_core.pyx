@@ -123,7 +123,7 @@ cdef extern from "p2l.h" nogil:
         size_t refusal_at
     void p2l_columns_init(p2l_columns *columns, const uint8_t *data, size_t size)
     void p2l_columns_free(p2l_columns *columns)
-    int p2l_batch_scan(p2l_columns *columns, const uint8_t *network, const p2l_limits *limits)
+    int p2l_batch_scan(p2l_columns *columns, const uint8_t *network, const p2l_limits *limits, const uint8_t *digest)
     enum: P2L_COSTS
     int p2l_is_simple(const p2l_row *row)
     uint64_t p2l_columns_work(const p2l_columns *columns, size_t index, const uint8_t *costs)
@@ -140,6 +140,10 @@ cdef extern from "p2l.h" nogil:
     unsigned p2l_state_width(const p2l_state *state, unsigned table)
     uint64_t p2l_state_count(const p2l_state *state, unsigned table)
     int p2l_state_get(const p2l_state *state, unsigned table, const uint8_t *key, p2l_span *value)
+    struct p2l_search:
+        const uint8_t *key
+        p2l_span value
+    void p2l_state_search(const p2l_state *state, unsigned table, p2l_search *searches, size_t count)
     int p2l_state_put(p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size)
     int p2l_state_delete(p2l_state *state, unsigned table, const uint8_t *key, int *found)
     int p2l_state_delete_prefix(p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
@@ -537,7 +541,9 @@ cdef class Columns:
         p2l_columns_free(&self.native)
 
     cdef p2l_row *row(self, object i) except NULL:
-        cdef size_t index = as_index(i, self.native.count, "i")
+        cdef int overflow = 0
+        cdef long plain = PyLong_AsLongAndOverflow(i, &overflow) if PyLong_CheckExact(i) else -1
+        cdef size_t index = plain if 0 <= plain < <long> self.native.count else as_index(i, self.native.count, "i")
         return &self.native.rows[index]
 
     @property
@@ -627,6 +633,23 @@ cdef class Columns:
         """The height until which transaction i is valid."""
         return self.row(i).valid_until
 
+    def replay_keys(self):
+        """The key of each transaction in the replay table."""
+        cdef uint8_t key[40]
+        cdef list keys = []
+        cdef size_t i, at
+        for i in range(self.native.count):
+            for at in range(8):
+                key[at] = <uint8_t> (self.native.rows[i].valid_until >> (56 - 8 * at))
+            memcpy(key + 8, self.native.ids + 32 * i, 32)
+            keys.append(copied(key, 40))
+        return keys
+
+    def signature_counts(self):
+        """The number of signatures of each transaction."""
+        cdef size_t i
+        return [self.native.rows[i].signature_count for i in range(self.native.count)]
+
     def rules_version_of(self, i):
         """The first rules version that knows all operations of transaction i."""
         return self.row(i).rules_version
@@ -694,16 +717,20 @@ cdef p2l_limits as_limits(object limits) except *:
     return native
 
 
-def scan_batch(data, network_id, limits):
+def scan_batch(data, network_id, limits, digest=None):
     """Scans a *signed batch* into columns. Raises MalformedBytes; signatures are not verified."""
     cdef bytes scanned = as_bytes(data, "data"), network = as_width(network_id, 8, "network_id")
     cdef p2l_limits bounds = as_limits(limits)
+    cdef bytes known = None if digest is None else as_width(digest, 32, "digest")
+    cdef const uint8_t *known_bytes = NULL
+    if known is not None:
+        known_bytes = pointer(known)
     cdef Columns columns = columns_over(scanned)
     cdef p2l_columns *native = &columns.native
     cdef const uint8_t *network_bytes = pointer(network)
     cdef int status
     with nogil:
-        status = p2l_batch_scan(native, network_bytes, &bounds)
+        status = p2l_batch_scan(native, network_bytes, &bounds, known_bytes)
     if status == P2L_NO_MEMORY:
         raise MemoryError
     if status != P2L_OK:
@@ -1098,14 +1125,21 @@ cdef class _State:
         cdef list wanted = list(keys)
         cdef p2l_state *state = self.enter()
         cdef unsigned number
-        cdef bytes row_key
-        cdef p2l_span value
+        cdef p2l_search searches[64]
+        cdef size_t count = len(wanted), first, some, i
         try:
             number = as_table(state, table)
-            for key in wanted:
-                row_key = as_key(state, number, key)
-                if p2l_state_get(state, number, pointer(row_key), &value):
-                    return True
+            for i in range(count):
+                wanted[i] = as_key(state, number, wanted[i])
+            # Many paths at a time, so that their cache misses overlap.
+            for first in range(0, count, 64):
+                some = min(<size_t> 64, count - first)
+                for i in range(some):
+                    searches[i].key = pointer(<bytes> wanted[first + i])
+                p2l_state_search(state, number, searches, some)
+                for i in range(some):
+                    if searches[i].value.data != NULL:
+                        return True
             return False
         finally:
             self.leave()

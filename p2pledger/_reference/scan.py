@@ -162,6 +162,14 @@ class Columns:
         """The height until which transaction i is valid."""
         return self._rows[as_index(i, self.count, "i")].valid_until
 
+    def replay_keys(self) -> list[bytes]:
+        """The key of each transaction in the replay table: `valid_until` in 8 bytes, big-endian, and the id."""
+        return [row.valid_until.to_bytes(8, "big") + row.id for row in self._rows]
+
+    def signature_counts(self) -> list[int]:
+        """The number of signatures of each transaction."""
+        return [len(row.public_keys) // 32 for row in self._rows]
+
     def rules_version_of(self, i: int) -> int:
         """The first rules version that knows all operations of transaction i."""
         return self._rows[as_index(i, self.count, "i")].rules_version
@@ -312,17 +320,20 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
     )
 
 
-def scan_batch(data: Buffer, network_id: bytes, limits: Limits) -> Columns:
+def scan_batch(data: Buffer, network_id: bytes, limits: Limits, digest: bytes | None = None) -> Columns:
     """Scans a *signed batch* into columns: every byte checked for canonical form, the versions, the
     network, the form of all operations, the order of the signatures, and the limits. Signatures are not verified.
 
     Raises MalformedBytes with one of the codes truncated, trailing, not_canonical, wrong_type, unknown_version,
     wrong_network, too_large, too_many, unknown_operation, bad_form, signatures_unsorted, empty, and the offset of
     the first item that is wrong.
+
+    A caller that has computed `batch_digest` of these very bytes may pass it as `digest`. It is taken unchecked.
     """
     scanned = as_bytes(data, "data")
     network = as_width(network_id, 8, "network_id")
     limits = check_limits(limits)
+    known = None if digest is None else as_width(digest, 32, "digest")
     if len(scanned) > SCAN_SIZE_MAX:
         raise MalformedBytes("too_large", 0)
     reader = Reader(scanned, 0, len(scanned))
@@ -351,7 +362,7 @@ def scan_batch(data: Buffer, network_id: bytes, limits: Limits) -> Columns:
     maker_signature = reader.binary(64)
     if reader.position != len(scanned):
         raise MalformedBytes("trailing", reader.position)
-    digest = sha256(BATCH_TAG + scanned[batch_at:batch_end])
+    digest = known or sha256(BATCH_TAG + scanned[batch_at:batch_end])
     return Columns(scanned, rows, maker, epoch, sequence, digest, maker_signature)
 
 

@@ -74,6 +74,7 @@ const struct p2l_hashing *p2l_hashing(void);
 void p2l_sha256_expand(uint32_t w[64]);
 void p2l_sha256_compress_portable(uint32_t state[8], const uint8_t *blocks, size_t count);
 #ifdef P2L_X86_64
+void p2l_sha256_compress_avx2(uint32_t state[8], const uint8_t *blocks, size_t count);
 void p2l_sha256_compress_sha_ni(uint32_t state[8], const uint8_t *blocks, size_t count);
 void p2l_sha256_lanes_sha_ni(uint32_t *states, const uint8_t *const *blocks, size_t count);
 void p2l_sha256_lanes_avx512(uint32_t *states, const uint8_t *const *blocks, size_t count);

@@ -125,7 +125,9 @@ struct p2l_columns {
 };
 void p2l_columns_init(struct p2l_columns *columns, const uint8_t *data, size_t size);
 void p2l_columns_free(struct p2l_columns *columns);
-int p2l_batch_scan(struct p2l_columns *columns, const uint8_t network[8], const struct p2l_limits *limits);
+/* `digest` is the batch's, if the caller has computed it already; else NULL. */
+int p2l_batch_scan(struct p2l_columns *columns, const uint8_t network[8], const struct p2l_limits *limits,
+                   const uint8_t *digest);
 /* The RFC 9162 root over the signed transactions. */
 void p2l_columns_root(const struct p2l_columns *columns, uint8_t root[32]);
 /* The work of one transaction. costs: for each code two big-endian numbers of 4 bytes, the cost of an operation and of each

@@ -385,7 +385,7 @@ void p2l_columns_free(struct p2l_columns *columns)
 static const size_t SIZE_MAX_SCANNED = 0x7fffffff;
 
 static int read_batch(struct p2l_columns *columns, struct p2l_reader *reader, const uint8_t network[8],
-                      const struct p2l_limits *limits)
+                      const struct p2l_limits *limits, const uint8_t *digest)
 {
     size_t batch_at, batch_end, at;
     uint64_t count, signature_room = limits->batch_signatures;
@@ -434,14 +434,18 @@ static int read_batch(struct p2l_columns *columns, struct p2l_reader *reader, co
         return P2L_MALFORMED;
     }
     rows_finish(columns);
-    p2l_sha256_tagged("p2pl.ba1", reader->data + batch_at, batch_end - batch_at, columns->digest);
+    if (digest != NULL)
+        memcpy(columns->digest, digest, 32);
+    else
+        p2l_sha256_tagged("p2pl.ba1", reader->data + batch_at, batch_end - batch_at, columns->digest);
     return P2L_OK;
 }
 
-int p2l_batch_scan(struct p2l_columns *columns, const uint8_t network[8], const struct p2l_limits *limits)
+int p2l_batch_scan(struct p2l_columns *columns, const uint8_t network[8], const struct p2l_limits *limits,
+                   const uint8_t *digest)
 {
     struct p2l_reader reader = {columns->data, 0, columns->size, 0, 0};
-    int status = read_batch(columns, &reader, network, limits);
+    int status = read_batch(columns, &reader, network, limits, digest);
     columns->refusal = reader.refusal;
     columns->refusal_at = reader.refusal_at;
     return status;

@@ -593,7 +593,7 @@ class Peer:
                         self._routes.expect(digest)
                 wanted = digest is not None and self._batches.got(digest)
                 self.has_news |= wanted
-                self.obey(node.receive_batch(data, sender, wanted=wanted, now_ms=now_ms))
+                self.obey(node.receive_batch(data, sender, wanted=wanted, now_ms=now_ms, digest=digest))
             case BlockMessage(data):
                 arrived = Block.decode(data)
                 self._mark_arrival(arrived.id, data, is_block=True)

@@ -19,6 +19,7 @@ from p2pledger.primitives.chain.parameters import Parameters, limits_of
 from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG
+from p2pledger.primitives.keys import Keypair
 
 __all__ = [
     "BadBatch",
@@ -37,6 +38,7 @@ _STRANGERS_LANES: Final = 4
 """All strangers together may fill as much as so many makers."""
 _RECENT_HEIGHTS: Final = 64
 _RECENT_BYTES: Final = 64 * 1024 * 1024
+_SIGNATURE_HEAD: Final = b"\xc4\x40"
 _TAIL_BYTES: Final = 66
 """A signed batch ends with its signature: 2 bytes of MessagePack head and 64 of signature."""
 
@@ -92,9 +94,10 @@ class BadBatch:
 def likely_digest(data: bytes) -> bytes | None:
     """The digest of a signed batch that has the right outer form; None where it surely has not.
 
-    Cheap, and good enough to recognise a batch that is held already: only a scan says whether it is a batch at all.
+    It recognises a batch that is held already; only a scan says whether it is a batch at all. It hashes all of
+    ``data``, so callers pass the result on.
     """
-    if len(data) <= _TAIL_BYTES or data[:1] != b"\x92" or data[-_TAIL_BYTES:-64] != b"\xc4\x40":
+    if len(data) <= _TAIL_BYTES or data[:1] != b"\x92" or data[-_TAIL_BYTES:-64] != _SIGNATURE_HEAD:
         return None
     return core.batch_digest(memoryview(data)[1:-_TAIL_BYTES])
 
@@ -121,15 +124,30 @@ def maker_of(data: bytes, network_id: bytes, parameters: Parameters) -> tuple[by
     return None if columns is None else (columns.maker, columns.epoch)
 
 
+def make_batch(
+    transactions: Sequence[bytes], network_id: bytes, parameters: Parameters, maker: Keypair, epoch: int, sequence: int
+) -> core.Columns:
+    """Return the columns of a new signed batch of checked transactions. Its bytes are hashed once."""
+    batch = core.encode_batch(network_id, maker.public_key, epoch, sequence, transactions)
+    digest = core.batch_digest(batch)
+    data = b"".join((b"\x92", batch, _SIGNATURE_HEAD, maker.sign(BATCH_SIGN_TAG + digest)))
+    return core.scan_batch(data, network_id, limits_of(parameters), digest)
+
+
 def check_batches(
-    datas: Sequence[bytes], network_id: bytes, parameters: Parameters, may_make: Callable[[bytes, int], bool]
+    datas: Sequence[bytes],
+    network_id: bytes,
+    parameters: Parameters,
+    may_make: Callable[[bytes, int], bool],
+    digests: Sequence[bytes | None] = (),
 ) -> list[core.Columns | BadBatch]:
     """Form, limits, network, maker and every signature of batches that came together. Pure.
 
     All signatures are checked at once, since many cost less than few. ``may_make`` says whether a key may make batches
-    in an epoch.
+    in an epoch. ``digests`` holds the ``likely_digest`` of each batch, if the caller has computed them.
     """
-    results = [_scanned(data, network_id, parameters, may_make) for data in datas]
+    known = zip(datas, digests or [None] * len(datas), strict=True)
+    results = [_scanned(data, digest, network_id, parameters, may_make) for data, digest in known]
     scanned = [result for result in results if not isinstance(result, BadBatch)]
     verdicts = iter(core.verify_all(scanned))
     return [result if isinstance(result, BadBatch) else _judged(result, next(verdicts)) for result in results]
@@ -143,12 +161,12 @@ def check_batch(
 
 
 def _scanned(
-    data: bytes, network_id: bytes, parameters: Parameters, may_make: Callable[[bytes, int], bool]
+    data: bytes, digest: bytes | None, network_id: bytes, parameters: Parameters, may_make: Callable[[bytes, int], bool]
 ) -> core.Columns | BadBatch:
     if len(data) > parameters.max_batch_bytes:
         return BadBatch("too_large", f"a batch of {len(data)} bytes exceeds {parameters.max_batch_bytes}")
     try:
-        columns = core.scan_batch(data, network_id, limits_of(parameters))
+        columns = core.scan_batch(data, network_id, limits_of(parameters), digest)
     except core.MalformedBytes as error:
         return BadBatch(error.code, f"a batch is malformed at byte {error.offset}: {error.code}")
     if not may_make(columns.maker, columns.epoch):

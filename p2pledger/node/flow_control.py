@@ -37,9 +37,13 @@ class Backlog:
             size_bytes += self._slots.pop()[1]
         self._slots.append((slot, size_bytes))
 
+    def is_small(self, waiting_bytes: int) -> bool:
+        """Whether a backlog of this size is kept however old it is."""
+        return waiting_bytes <= _LEAST_BYTES
+
     def is_too_long(self, waiting_bytes: int, oldest_ms: int, now_ms: int) -> bool:
         """``waiting_bytes``: the size of those that wait; ``oldest_ms``: when the first of them came."""
-        if waiting_bytes <= _LEAST_BYTES or now_ms - oldest_ms <= _YOUNG_MS:
+        if self.is_small(waiting_bytes) or now_ms - oldest_ms <= _YOUNG_MS:
             return False
         first = now_ms // _SLOT_MS - _SLOTS
         best_bytes = max((size_bytes for slot, size_bytes in self._slots if slot >= first), default=0)

@@ -34,6 +34,7 @@ from p2pledger.node.batches import (
     check_batches,
     likely_digest,
     limits_of,
+    make_batch,
     signed_columns,
 )
 from p2pledger.node.chain import Entry
@@ -43,7 +44,6 @@ from p2pledger.node.flow_control import Backlog
 from p2pledger.node.mempool import Candidate, Checked, check_transactions
 from p2pledger.node.retention import retention_of
 from p2pledger.node.submissions import Desk
-from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import BatchRecord, ForgetRecord
 from p2pledger.primitives.chain.work import costs_in
@@ -183,6 +183,8 @@ class Intake:
 
         Where blocks are final only after others, what is ordered does not wait any more: it is on its way.
         """
+        if self._backlog.is_small(self.desk.size_bytes + self.pool.lane_bytes(self._own_key)):
+            return False
         under_way = self._family.under_way()
         own = [held for held in self.pool.open.values() if held.segments and held.digest not in under_way]
         waiting_bytes = self.desk.size_bytes + sum(held.size_bytes for held in own)
@@ -292,9 +294,10 @@ class Intake:
     def _make_batch(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> None:
         self._sequence += 1
         epoch = self._family.validators.epoch
-        batch = core.encode_batch(self._network_id, self._own_key, epoch, self._sequence, transactions)
-        data = sign_batch(batch, self._home.keypair)
-        columns = core.scan_batch(data, self._network_id, limits_of(self._parameters))
+        columns = make_batch(
+            transactions, self._network_id, self._parameters, self._home.keypair, epoch, self._sequence
+        )
+        data = columns.data
         held = HeldBatch(data, columns, self._out.now_ms, self._home.final_height, segments)
         self._out.mark(Stage.MADE, held.digest, len(data))
         self._out.put(StreamBatch(held.digest, data, is_new=True))
@@ -325,9 +328,9 @@ class Intake:
         # A neighbour with an older program takes operations to come for a bad batch, and blames who passed it on.
         return (signed.rules_version <= self._rules_version and self.may_make(signed.maker, signed.epoch)) or None
 
-    def receive(self, data: bytes, sender: bytes, *, wanted: bool) -> None:
+    def receive(self, data: bytes, sender: bytes, *, wanted: bool, digest: bytes | None = None) -> None:
         """A batch from a peer. ``wanted``: it was asked for, because a block names it, so the lane does not matter."""
-        digest = likely_digest(data)
+        digest = digest or likely_digest(data)
         if digest is None:
             self._out.offend(sender, "malformed_batch", "a batch has not the form of one")
         elif not self._is_held(digest) and digest not in self._checking and self._is_new(digest, wanted=wanted):
@@ -387,7 +390,8 @@ class Intake:
         network_id, parameters, may_make = self._network_id, self._parameters, self.may_make
 
         def run() -> list[core.Columns | BadBatch]:
-            return check_batches([batch.data for batch in arrived], network_id, parameters, may_make)
+            datas, digests = [batch.data for batch in arrived], [batch.digest for batch in arrived]
+            return check_batches(datas, network_id, parameters, may_make, digests)
 
         def done(results: list[core.Columns | BadBatch]) -> None:
             self._is_checking = False

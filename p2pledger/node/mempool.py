@@ -90,7 +90,11 @@ class Checked(Sequence[Candidate | Reason]):
 
     def signatures(self) -> list[int]:
         """How many all have, where none is refused."""
-        return [len(signers) // 32 for signers in map(self._columns.signers, range(len(self)))]
+        return self._columns.signature_counts()
+
+    def replay_keys(self) -> list[bytes]:
+        """Return the keys of all in the replay table, where none is refused."""
+        return self._columns.replay_keys()
 
 
 def check_transactions(

@@ -364,10 +364,15 @@ class Node:
         self.has_news |= self._intake.submit(client, request, transactions)
         return self.out.take()
 
-    def receive_batch(self, data: bytes, sender: bytes, *, wanted: bool, now_ms: int) -> list[NodeEffect]:
-        """A batch from a peer. ``wanted``: it was asked for, because a block names it, so the lane does not matter."""
+    def receive_batch(
+        self, data: bytes, sender: bytes, *, wanted: bool, now_ms: int, digest: bytes | None = None
+    ) -> list[NodeEffect]:
+        """A batch from a peer. ``wanted``: it was asked for, because a block names it, so the lane does not matter.
+
+        ``digest``: its ``likely_digest``, if the caller has computed that.
+        """
         self.out.now_ms = now_ms
-        self._intake.receive(data, sender, wanted=wanted)
+        self._intake.receive(data, sender, wanted=wanted, digest=digest)
         self.has_news |= bool(self.out.inline_jobs)
         return self.out.take()
 

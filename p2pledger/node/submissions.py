@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
+from itertools import chain
 from types import MappingProxyType
 from typing import Final
 
@@ -58,7 +59,7 @@ class Desk:
         self.is_checking = False
         """What was taken has not come back yet."""
         self._pending: set[bytes] = set()
-        """Names of what is in the mempool, or in a batch of this node that is not final."""
+        """The signed transactions in the mempool, and in batches of this node that are not final."""
         self._watchers: dict[bytes, list[int]] = {}
 
     # --- what comes in --------------------------------------------------------------------------------------------
@@ -103,8 +104,8 @@ class Desk:
         self._waiting_bytes = self._waiting_count = 0
         self.is_checking = True
         return HandedIn(
-            tuple((client, request, len(transactions)) for client, request, transactions in waiting),
-            tuple(data for _, _, transactions in waiting for data in transactions),
+            tuple([(client, request, len(transactions)) for client, request, transactions in waiting]),
+            tuple(chain.from_iterable([transactions for _, _, transactions in waiting])),
         )
 
     def admit(self, handed_in: HandedIn, results: Checked, root: Entry, now_ms: int) -> list[Admitted | TellFinal]:
@@ -112,58 +113,51 @@ class Desk:
         self.is_checking = False
         self._checking_bytes = 0
         answers: list[Admitted | TellFinal] = []
-        names = _names_of(results.transactions)
-        signatures = results.signatures() if self._are_new(names, results, root) else None
+        signatures = results.signatures() if self._are_new(results, root) else None
         at = 0
         for client, request, count in handed_in.submissions:
             end = at + count
             transactions = results.transactions[at:end]
             if signatures is not None and self.mempool.has_room(client, sum(map(len, transactions))):
                 self.mempool.add_all(client, transactions, signatures[at:end], now_ms)
-                self._pending.update(names[at:end])
+                self._pending.update(transactions)
                 answers.append(Admitted(client, request, (0,) * count, 0))
             else:
-                answers += self._admit_each(client, request, results[at:end], names[at:end], root, now_ms)
+                answers += self._admit_each(client, request, results[at:end], root, now_ms)
             at = end
         return answers
 
-    def _are_new(self, names: Sequence[bytes], checked: Checked, root: Entry) -> bool:
+    def _are_new(self, checked: Checked, root: Entry) -> bool:
         """Whether all may be ordered, and none was seen before: then nobody has to look at one alone."""
-        if checked.reasons or not self._pending.isdisjoint(names) or len(set(names)) < len(names):
+        transactions = checked.transactions
+        if checked.reasons or not self._pending.isdisjoint(transactions) or len(set(transactions)) < len(transactions):
             return False
         height, heights = root.block.height, checked.heights()
         if heights and not height < min(heights) <= max(heights) <= self._last_height(height):
             return False
         assert root.outcome is not None
-        keys = map(replay_key, heights, checked.ids())
-        return not root.outcome.version.has_any(Table.REPLAY, keys)
+        return not root.outcome.version.has_any(Table.REPLAY, checked.replay_keys())
 
     def _admit_each(
-        self,
-        client: int,
-        request: int,
-        results: Sequence[Candidate | Reason],
-        names: Sequence[bytes],
-        root: Entry,
-        now_ms: int,
+        self, client: int, request: int, results: Sequence[Candidate | Reason], root: Entry, now_ms: int
     ) -> list[Admitted | TellFinal]:
         """One submission, of which each transaction is looked at alone."""
         codes: list[int] = []
         executed: list[TellFinal] = []
-        for result, name in zip(results, names, strict=True):
-            reason = result if isinstance(result, Reason) else self._judge(client, result, name, root, executed)
+        for result in results:
+            reason = result if isinstance(result, Reason) else self._judge(client, result, root, executed)
             if reason is Reason.OK:
                 assert isinstance(result, Candidate)
                 self.mempool.add(client, result, now_ms)
-                self._pending.add(name)
+                self._pending.add(result.data)
             codes.append(int(reason))
         retry_after_ms = self._retry_after_ms if Reason.BUSY in codes else 0
         return [Admitted(client, request, tuple(codes), retry_after_ms), *executed]
 
-    def _judge(self, client: int, candidate: Candidate, name: bytes, root: Entry, executed: list[TellFinal]) -> Reason:
+    def _judge(self, client: int, candidate: Candidate, root: Entry, executed: list[TellFinal]) -> Reason:
         """What can be said of a checked transaction before it is ordered."""
-        if name in self._pending:
-            watchers = self._watchers.setdefault(name, [])
+        if candidate.data in self._pending:
+            watchers = self._watchers.setdefault(candidate.data, [])
             if client not in watchers:
                 watchers.append(client)
             return Reason.ALREADY_PENDING
@@ -211,12 +205,12 @@ class Desk:
                 cut_rules = ()
             if cut_codes:
                 told.append(TellFinal(client, height, time_ms, cut_ids, cut_codes, cut_rules))
-        names = _names_in(held.columns)
-        self._pending.difference_update(names)
+        transactions = _transactions_in(held.columns)
+        self._pending.difference_update(transactions)
         if self._watchers:
-            for index, name in enumerate(names):
+            for index, data in enumerate(transactions):
                 identifier = ids[32 * index : 32 * index + 32]
-                for client in self._watchers.pop(name, ()):
+                for client in self._watchers.pop(data, ()):
                     if index in earlier:
                         told.append(self._executed(client, identifier, earlier[index], root))
                     else:
@@ -241,8 +235,8 @@ class Desk:
             for index in range(segment.start, segment.end)
         ]
         if self._watchers:
-            for index, name in enumerate(_names_in(held.columns)):
-                found += [(client, index) for client in self._watchers.get(name, ()) if client in clients]
+            for index, data in enumerate(_transactions_in(held.columns)):
+                found += [(client, index) for client in self._watchers.get(data, ()) if client in clients]
         return found
 
     def close(self, client: int) -> None:
@@ -293,15 +287,5 @@ def _by_client(segments: Sequence[Segment]) -> list[tuple[int, list[Segment]]]:
     return list(found.items())
 
 
-def _names_of(transactions: Sequence[bytes]) -> list[bytes]:
-    """What submissions are told apart by: the whole of each, signatures included.
-
-    An id is not enough. Whoever knows a transaction could submit it with too few signatures, and those who then bring
-    all of them would be told that it is already on its way.
-    """
-    hashes = core.sha256_many(transactions)
-    return [hashes[at : at + 32] for at in range(0, len(hashes), 32)]
-
-
-def _names_in(columns: core.Columns) -> list[bytes]:
-    return _names_of([columns.transaction(index) for index in range(columns.count)])
+def _transactions_in(columns: core.Columns) -> list[bytes]:
+    return list(map(columns.transaction, range(columns.count)))

@@ -11,6 +11,7 @@ import pytest
 
 from p2pledger import _reference
 from p2pledger._reference import Limits, MalformedBytes
+from p2pledger.ledger.tables import replay_key
 from tests.core import builders as b
 from tests.sizes import FULL_SIZE
 
@@ -36,7 +37,7 @@ def everything(columns: Any) -> list[Any]:
     """All that columns show, for comparison."""
     told = (columns.span, columns.transaction, columns.valid_until, columns.rules_version_of, columns.signers)
     rows = [[tell(i) for tell in told] for i in range(columns.count)]
-    return [*(getattr(columns, name) for name in COLUMN_NAMES), rows]
+    return [*(getattr(columns, name) for name in COLUMN_NAMES), rows, columns.replay_keys(), columns.signature_counts()]
 
 
 def outcome(core: ModuleType, data: bytes, limits: Limits = b.LIMITS) -> Any:
@@ -69,6 +70,17 @@ def test_columns_of_a_batch(core: ModuleType) -> None:
         start, end = columns.span(i)
         assert data[start:end] == columns.transaction(i) == b.pack(transaction)
     assert columns.signers(1) == b"".join(keys[1:4])
+    assert columns.signature_counts() == [1, 3, 1]
+    assert columns.replay_keys() == list(map(replay_key, (100, 2**40, 300), ids))
+
+
+def test_a_known_digest_is_taken_over(core: ModuleType) -> None:
+    data = b.batch(b.one_of_each())
+    hashed = core.scan_batch(data, b.NETWORK, b.LIMITS)
+    assert everything(core.scan_batch(data, b.NETWORK, b.LIMITS, hashed.digest)) == everything(hashed)
+    assert core.scan_batch(data, b.NETWORK, b.LIMITS, b"d" * 32).digest == b"d" * 32
+    with pytest.raises(ValueError, match="digest"):
+        core.scan_batch(data, b.NETWORK, b.LIMITS, b"short")
 
 
 def test_any_buffer_is_scanned_and_later_changes_do_not_matter(core: ModuleType) -> None:

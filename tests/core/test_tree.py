@@ -483,3 +483,14 @@ def test_wrong_arguments_are_named(core: ModuleType) -> None:
             core.state_verify(*arguments, proof)
     with pytest.raises(ValueError, match="table"):
         core.state_verify(bytes(32), 64, b"k", None, proof)
+
+
+@pytest.mark.parametrize("place", [0, 63, 64, 129])
+def test_one_row_is_found_among_many_missing_keys(core: ModuleType, place: int) -> None:
+    with core.empty_state({1: 2}).branch() as branch:
+        keys = [number.to_bytes(2, "big") for number in range(130)]
+        assert not branch.has_any(1, keys)
+        branch.put(1, b"zz", b"other")
+        assert not branch.has_any(1, keys)
+        branch.put(1, keys[place], b"")
+        assert branch.has_any(1, keys)

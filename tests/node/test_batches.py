@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.node.batches import BadBatch, BatchPool, HeldBatch, check_batch, likely_digest
+from p2pledger.node.batches import BadBatch, BatchPool, HeldBatch, check_batch, likely_digest, make_batch
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.keys import Keypair
@@ -48,6 +48,13 @@ def test_a_good_batch_yields_its_columns_and_its_digest_is_seen_without_a_scan()
     assert not isinstance(columns, BadBatch)
     assert (columns.count, columns.maker) == (3, NODE_KEYS[0].public_key)
     assert likely_digest(data) == columns.digest
+
+
+def test_a_batch_is_made_as_others_read_it() -> None:
+    made = make_batch(TRANSACTIONS, NETWORK.genesis.network_id, NETWORK.genesis.parameters, NODE_KEYS[0], 0, 1)
+    read = check(signed())
+    assert not isinstance(read, BadBatch)
+    assert (made.data, made.digest, made.ids) == (read.data, read.digest, read.ids)
 
 
 def test_each_fault_has_its_own_code() -> None:

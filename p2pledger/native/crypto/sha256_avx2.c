@@ -1,12 +1,16 @@
-/* SHA-256 of eight messages side by side in AVX2, for processors without the SHA extensions: word i of all eight in one
- * register. AVX2 has no masks for bytes: blocks that a message does not fill are put together first, all others are read
- * where they lie. */
+/* SHA-256 in AVX2, for processors without the SHA extensions.
+ *
+ * Eight messages side by side: word i of all eight in one register. AVX2 has no masks for bytes: blocks that a message
+ * does not fill are put together first, all others are read where they lie.
+ *
+ * One message: its rounds are serial, but a block's schedule depends on that block alone. So the schedules of eight
+ * consecutive blocks are computed side by side, and the rounds run in general registers with BMI2. */
 
 #include "internal.h"
 
 #ifdef P2L_X86_64
 
-#pragma GCC target("avx2")
+#pragma GCC target("avx2,bmi,bmi2")
 /* Without it GCC moves single operations so far that the sixteen registers do not do. */
 #pragma GCC optimize("no-tree-ter")
 #include <immintrin.h>
@@ -157,6 +161,71 @@ void p2l_sha256_nodes_avx2(const struct p2l_pair *pairs, int tag_size)
         nodes(pairs, 1);
     else
         nodes(pairs, 3);
+}
+
+static inline uint32_t rotate(uint32_t x, int by)
+{
+    return x >> by | x << (32 - by);
+}
+
+/* The 64 rounds of one block; round t adds scheduled[LANES * t]. */
+static inline void rounds(uint32_t state[8], const uint32_t *scheduled)
+{
+    uint32_t a = state[0], b = state[1], c = state[2], d = state[3];
+    uint32_t e = state[4], f = state[5], g = state[6], h = state[7], b_xor_c = b ^ c;
+#pragma GCC unroll 64
+    for (int t = 0; t < 64; t++) {
+        uint32_t t1 = h + scheduled[LANES * t];
+        t1 += ((f ^ g) & e) ^ g;
+        t1 += rotate(e, 6) ^ rotate(e, 11) ^ rotate(e, 25);
+        const uint32_t a_xor_b = a ^ b, majority = (a_xor_b & b_xor_c) ^ b;
+        const uint32_t t2 = (rotate(a, 2) ^ rotate(a, 13) ^ rotate(a, 22)) + majority;
+        b_xor_c = a_xor_b;
+        h = g;
+        g = f;
+        f = e;
+        e = d + t1;
+        d = c;
+        c = b;
+        b = a;
+        a = t1 + t2;
+    }
+    state[0] += a;
+    state[1] += b;
+    state[2] += c;
+    state[3] += d;
+    state[4] += e;
+    state[5] += f;
+    state[6] += g;
+    state[7] += h;
+}
+
+/* Word t of the schedule of block i, plus the round's constant, to scheduled[LANES * t + i]; count is 1 .. LANES. */
+static void schedule(uint32_t scheduled[64 * LANES], const uint8_t *blocks, size_t count)
+{
+    const uint8_t *rows[LANES];
+    word w[64];
+    for (size_t i = 0; i < LANES; i++)
+        rows[i] = blocks + 64 * (i < count ? i : 0);
+    for (size_t i = 0; i < 4; i++)
+        load_words(w + 4 * i, rows, 16 * i);
+    for (int t = 16; t < 64; t++)
+        w[t] = ADD(ADD(w[t - 16], small_sigma0(w[t - 15])), ADD(w[t - 7], small_sigma1(w[t - 2])));
+    for (int t = 0; t < 64; t++)
+        _mm256_storeu_si256((__m256i *)(scheduled + LANES * t), ADD(w[t], CONSTANT(P2L_SHA256_ROUND[t])));
+}
+
+void p2l_sha256_compress_avx2(uint32_t state[8], const uint8_t *blocks, size_t count)
+{
+    _Alignas(32) uint32_t scheduled[64 * LANES];
+    while (count > 0) {
+        const size_t some = count < LANES ? count : LANES;
+        schedule(scheduled, blocks, some);
+        for (size_t i = 0; i < some; i++)
+            rounds(state, scheduled + i);
+        blocks += 64 * some;
+        count -= some;
+    }
 }
 
 #else
