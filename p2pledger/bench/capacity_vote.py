@@ -64,7 +64,8 @@ async def put_in_force(cluster: Cluster, changes: Mapping[str, int]) -> None:
     async with cluster.connect() as client:
         with trio.move_on_after(_PATIENCE_S):
             while True:
-                if changes.items() <= {(line.name, line.value) for line in (await client.capacity()).parameters}:
+                in_force = (await client.capacity()).statement.parameters
+                if changes.items() <= {(line.name, line.value) for line in in_force}:
                     return
                 await trio.sleep(0.05)
     raise InvalidInput(f"the vote on {', '.join(changes)} was accepted, but not enacted", code="usage")
