@@ -194,9 +194,9 @@ class Writer:
         while self._log is not None:
             self._wake.wait(_INTERVAL_S)
             self._wake.clear()
-            self._hurry.clear()
             if self._backlog:
                 self.transfer()
+                self._hurry.clear()  # The next append sets it again if the ring is still filling.
                 self._hurry.wait(_INTERVAL_S)
 
     def _write(self, records: Sequence[Record]) -> None:
