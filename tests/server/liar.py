@@ -4,10 +4,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from p2pledger.network.effects import Effect, Event, Received
+from p2pledger.network.effects import Effect, Event, Received, Send
 from p2pledger.network.peer import Peer
-from p2pledger.network.session import PeerSession
-from p2pledger.primitives.chain.messages import Answer, Message, Query, decode_message
+from p2pledger.primitives.chain.messages import Answer, Query, decode_message
 from p2pledger.server.running import MakePeer
 
 
@@ -25,12 +24,14 @@ def lying(kind: str, lie: Callable[..., tuple[Any, ...]]) -> MakePeer:
                 query = decode_message(event.payload)
                 if isinstance(query, Query) and query.kind == kind:
                     asked.add((event.session, query.request))
-            return super().step(event, now_ms, more=more)
+            return [falsified(effect) for effect in super().step(event, now_ms, more=more)]
 
-        def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None:
-            if isinstance(message, Answer) and not message.code and (session.number, message.request) in asked:
-                message = replace(message, result=lie(*message.result))
-            super().send(session, message, bulk=bulk)
+    def falsified(effect: Effect) -> Effect:
+        if isinstance(effect, Send):
+            message = decode_message(effect.payload)
+            if isinstance(message, Answer) and not message.code and (effect.session, message.request) in asked:
+                return replace(effect, payload=replace(message, result=lie(*message.result)).encode())
+        return effect
 
     return lambda genesis, key, name, archive, recovery: Liar(
         genesis, key, name=name, archive=archive, recovery=recovery
