@@ -77,6 +77,8 @@ class Costs:
     socket_us: float = 0.0
     """Processor time of one read or one write of a TLS session."""
     socket_byte_ns: float = 0.0
+    shaping_us: float = 0.0
+    """Processor time to hold one write back for a shaped link. Only a local cluster pays it."""
     commit_us: float = 0.0
     """Processor time of one durable write."""
     commit_byte_ns: float = 0.0
@@ -214,7 +216,7 @@ class TimedValidator:
         self._cold_left_us = COLD_US
         while self._has_work:
             while self._delayed:
-                yield from self._work(self._network.costs.socket_us)
+                yield from self._work(self._network.costs.shaping_us)
                 self._network.after(0, self._delayed.popleft())
             if self._inbox:
                 yield from self._work(self._turn())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import closing
@@ -22,6 +23,7 @@ from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.network.certificates import NodeCertificate
 from p2pledger.network.effects import VALIDATOR, Event, Received, SessionOpened
 from p2pledger.network.handshake import LocalEnd
+from p2pledger.network.shaping import Link, LinkShape, Uplink
 from p2pledger.network.topology import Topology
 from p2pledger.network.transport import Sessions
 from p2pledger.network.transport.poller import Poller
@@ -35,6 +37,7 @@ _PAIR: Final = Setup(2, Topology())
 """The reference network. No prediction is checked at this size or on these links."""
 _PAIR_RATE: Final = 40
 _PAIR_SECONDS: Final = 3.0
+_SHAPE: Final = LinkShape(latency_us=5_000)
 _SMALL_BYTES: Final = 200
 _LARGE_BYTES: Final = 200_000
 _LARGE_COMMITS: Final = 20
@@ -76,6 +79,7 @@ def cold_factor(real_us: float, simulated: Usage) -> float:
 
 def measure_sockets_and_disk() -> Costs:
     small_us, large_us = trio.run(_socket_us, _SMALL_BYTES, 1_000), trio.run(_socket_us, _LARGE_BYTES, 60)
+    shaped_us = trio.run(_socket_us, _SMALL_BYTES, 100, _SHAPE)
     with TemporaryFolder("p2pledger-predict-") as folder:
         small = _commit_times(folder.path / "small", _recorded_commits())
         large = _commit_times(folder.path / "large", map(_large_commit, range(_LARGE_COMMITS)))
@@ -86,6 +90,7 @@ def measure_sockets_and_disk() -> Costs:
     return Costs(
         socket_us=small_us,
         socket_byte_ns=per_byte_ns(large_us, small_us),
+        shaping_us=2 * max(0.0, shaped_us - small_us),
         commit_us=small.commit_us,
         commit_byte_ns=per_byte_ns(large.commit_us, small.commit_us),
         sync_waits_us=small.waits_us,
@@ -95,7 +100,7 @@ def measure_sockets_and_disk() -> Costs:
     )
 
 
-async def _socket_us(size_bytes: int, hops: int) -> float:
+async def _socket_us(size_bytes: int, hops: int, shape: LinkShape | None = None) -> float:
     """Bounce one frame between two TLS endpoints. Return half the processor time of one write and its read."""
     keys = sorted((Keypair.from_seed(os.urandom(32)) for _ in range(2)), key=lambda keypair: keypair.public_key)
     times_ns: list[int] = []
@@ -117,6 +122,8 @@ async def _socket_us(size_bytes: int, hops: int) -> float:
         local = LocalEnd(bytes(32), keypair, VALIDATOR, "calibration")
         sessions = Sessions(local, NodeCertificate.fresh(), admit=lambda _: None, deliver=deliver, log=lambda *_: None)
         sessions.poll_with(poller, take)
+        if shape is not None:
+            sessions.shape(lambda _: Link(shape, Uplink(), random.Random()))
         return sessions
 
     with closing(Poller()) as poller:
