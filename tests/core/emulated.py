@@ -21,6 +21,7 @@ WITH_THEM = [
     "ed25519_sparse",
     "ed25519_keys",
     "ed25519_multiples",
+    "ed25519_tables",
     "ed25519_portable",
     "ed25519_scalar",
     "sha512",

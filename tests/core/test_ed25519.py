@@ -256,6 +256,76 @@ def test_keys_that_come_very_often(native: Native) -> None:
             check(native, [*batch, rng.choice(bad)])
 
 
+def is_confirmed_by_tables(native: Native, cases: list[curve.Case]) -> bool:
+    """Whether the batch is decided by the tables of frequent keys, the only way that allocates nothing."""
+    native._fail_allocations_after(0)
+    try:
+        return native.verify_batch(*curve.columns(cases)) == b"\1" * len(cases)
+    except MemoryError:
+        return False
+    finally:
+        native._fail_allocations_after(-1)
+
+
+def make_frequent(native: Native, case: curve.Case) -> None:
+    """Uses a key until it has a table, even if it first has to displace another key."""
+    for _ in range(8):
+        if is_confirmed_by_tables(native, [case] * 48):
+            return
+
+
+def test_tables_confirm_small_batches_of_frequent_keys(native: Native) -> None:
+    rng = random.Random(17)
+    honest = [curve.Case(*curve.signed(bytes([i % 5]) * 32, b"%d" % i), b"%d" % i, True) for i in range(49)]
+    for case in honest[:5]:
+        make_frequent(native, case)
+    assert not is_confirmed_by_tables(native, honest)
+    for size in (*range(1, 18), 21, 47, 48):
+        batch = rng.sample(honest, size)
+        assert is_confirmed_by_tables(native, batch)
+        at = rng.randrange(size)
+        key, signature, message = batch[at].key, batch[at].signature, batch[at].message
+        s = int.from_bytes(signature[32:], "little")
+        for forged in (
+            curve.Case(key, signature, b"another", False),
+            curve.Case(key, signature[:32] + (s + _L).to_bytes(32, "little"), message, False),
+            curve.Case(key[:31] + bytes([key[31] ^ 0x80]), signature, message, False),
+        ):
+            check(native, [*batch[:at], forged, *batch[at + 1 :]])
+
+
+def test_tables_compare_both_coordinates_of_the_nonce(native: Native) -> None:
+    """With the neutral element as the key, R = [S]B is valid. Negating R changes only the sign of x."""
+    key = (1).to_bytes(32, "little")
+    for s in (1, 128, 129, 255, 2**248 - 1, _L - 1):
+        nonce, scalar = curve.compress(curve.times(s, curve.base())), s.to_bytes(32, "little")
+        good = curve.Case(key, nonce + scalar, b"", True)
+        make_frequent(native, good)
+        assert is_confirmed_by_tables(native, [good])
+        check(native, [curve.Case(key, nonce[:31] + bytes([nonce[31] ^ 0x80]) + scalar, b"", False)])
+
+
+def test_tables_change_no_verdict(built: ModuleType) -> None:
+    """Keys of small or mixed order, keys that are no points, and nonces that are not canonical."""
+    for case in curve.pool():
+        make_frequent(built, case)
+        assert case.valid or not is_confirmed_by_tables(built, [case])
+        check(built, [case])
+
+
+@pytest.mark.parametrize("built", sized(["portable"], full=LEVELS), indirect=True)
+def test_a_displaced_key_takes_its_table_with_it(built: ModuleType) -> None:
+    """There are 256 places. A key that inherited a table would accept the signatures of the table's owner."""
+    neutral, scalar = (1).to_bytes(32, "little"), (5).to_bytes(32, "little")
+    signature = curve.compress(curve.times(5, curve.base())) + scalar  # valid for every message under this key
+    make_frequent(built, curve.Case(neutral, signature, b"", True))
+    rng = random.Random(18)
+    for _ in range(300):
+        for key in [rng.randbytes(32) for _ in range(257)]:
+            assert not is_confirmed_by_tables(built, [curve.Case(key, signature, b"", False)])
+    assert not is_confirmed_by_tables(built, [curve.Case(neutral, signature, b"", True)])
+
+
 @pytest.mark.parametrize("built", sized(["portable"], full=LEVELS), indirect=True)
 def test_more_keys_than_are_kept(built: ModuleType) -> None:
     """Those that come once neither push out those that stay, nor are taken for them.
@@ -277,7 +347,7 @@ def test_more_keys_than_are_kept(built: ModuleType) -> None:
 
 
 def test_running_out_of_memory_is_said(native: Native) -> None:
-    batch = curve.columns(list(curve.pool()[:20]))
+    batch = curve.columns(list(curve.pool()[30:50]))  # with bad signatures, which no table confirms
     allowed = 0
     while True:
         native._fail_allocations_after(allowed)

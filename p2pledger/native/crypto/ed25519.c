@@ -22,7 +22,7 @@
  * (ed25519_keys.c); where 2^128 times each key is at hand, too, all scalars are cut into halves of 128 bits, and half of
  * the windows, with their buckets and doublings, fall away: in small batches they are what costs most. In the smallest, sparse
  * digits take the place of windows (ed25519_sparse.c), and odd multiples of keys that come very often are kept, too
- * (ed25519_multiples.c).
+ * (ed25519_multiples.c). A small batch whose keys all sign frequently is first tried without any of this (ed25519_tables.c).
  *
  * Nothing here is secret but the seed of z, and nothing runs in constant time. */
 
@@ -588,6 +588,10 @@ static int verify_slice(const uint8_t *public_keys, const uint8_t *signatures, c
 int p2l_ed25519_verify(const uint8_t *public_keys, const uint8_t *signatures, const struct p2l_span *messages,
                        size_t count, uint8_t *flags)
 {
+    if (p2l_ed25519_confirm(public_keys, signatures, messages, count)) {
+        memset(flags, 1, count);
+        return P2L_OK;
+    }
     for (size_t first = 0; first < count; first += SLICE) {
         size_t part = count - first < SLICE ? count - first : SLICE;
         int status = verify_slice(public_keys + 32 * first, signatures + 64 * first, messages + first, part, flags + first);

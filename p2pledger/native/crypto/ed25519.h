@@ -61,6 +61,9 @@ struct p2l_ed25519_kernels {
     void (*climb)(const uint64_t (*buckets)[P2L_POINT_WORDS], size_t count, int first, uint64_t (*sums)[P2L_POINT_WORDS]);
     /* For each lane i: the multiples 1, 3, 5 .. 63 of points[i] to tables[i]. NULL as before. */
     void (*multiples)(const uint64_t *const *points, uint64_t (*const *tables)[P2L_AFFINE_WORDS]);
+    /* table[w x 2^(width - 1) + d - 1] = d 2^(width x w) times the point, for each window w of 256 bits and each digit d from 1
+     * to 2^(width - 1). The width is 4 or 8. */
+    void (*windows)(const uint64_t point[P2L_AFFINE_WORDS], unsigned width, uint64_t (*table)[P2L_AFFINE_WORDS]);
     /* For each of at most `lanes` items: verdicts[i] = whether [8]([s]B - [k]A - R) = 0. */
     void (*verify_each)(const uint64_t *const *keys, const uint64_t *const *nonces, const uint64_t (*k)[4],
                         const uint64_t (*s)[4], size_t count, uint8_t *verdicts);
@@ -84,6 +87,14 @@ void p2l_ed25519_combine(const uint64_t (*sums)[P2L_POINT_WORDS], const uint32_t
 void p2l_ed25519_difference(const uint64_t one[P2L_POINT_WORDS], const uint64_t other[P2L_POINT_WORDS],
                             uint64_t result[P2L_POINT_WORDS]);
 int p2l_ed25519_is_small(const uint64_t record[P2L_POINT_WORDS]);
+/* The canonical encodings of 1 .. P2L_CONFIRM_MAX such records (RFC 8032, section 5.1.2). */
+void p2l_ed25519_encode(const uint64_t (*records)[P2L_POINT_WORDS], size_t count, uint8_t (*encodings)[32]);
+
+/* 1 if the tables of frequent keys show that all signatures are valid (ed25519_tables.c); 0 says nothing about them. Above
+ * P2L_CONFIRM_MAX signatures the equation is faster. */
+enum { P2L_CONFIRM_MAX = 48 };
+int p2l_ed25519_confirm(const uint8_t *public_keys, const uint8_t *signatures, const struct p2l_span *messages,
+                        size_t count);
 
 /* The sum of scalars[i], of 128 bits, times points[i], for some hundred points at most, at levels that can climb
  * (ed25519_sparse.c). From number `first_multiple` on, a point is the first of its odd multiples up to 63. `memory`: on a cache

@@ -510,29 +510,30 @@ static void LEVEL(climb)(const uint64_t (*buckets)[P2L_POINT_WORDS], size_t coun
     for (size_t i = 0; i < LANES && count == 0; i++)
         fe_words_to_radix_51(sums[i], 20);
 }
+#endif
 
-/* One inversion for all multiples (Montgomery's trick): products[j] is that of the Z of the multiples up to j. */
-static void LEVEL(multiples)(const uint64_t *const *points, uint64_t (*const *tables)[P2L_AFFINE_WORDS])
+enum { MAX_PROGRESSION = 32 };
+
+/* For each lane i: tables[i][j] = next + j step, for j below `count`; `next` becomes the point after them. One inversion serves
+ * all (Montgomery's trick): products[j] is that of the Z of the points up to j. */
+static void store_progression(point *next, const point *difference, unsigned count,
+                              uint64_t (*const *tables)[P2L_AFFINE_WORDS])
 {
-    enum { MULTIPLES = P2L_BLOCK_POINTS / 2 };
-    point p[MULTIPLES], twice;
-    fe products[MULTIPLES], last[PAIR], inverse[PAIR];
+    point p[MAX_PROGRESSION];
+    fe products[MAX_PROGRESSION], last[PAIR], inverse[PAIR];
     prepared step;
     affine q;
-    affine_load(&q, points);
-    point_from_affine(&p[0], &q);
-    twice = p[0];
-    point_double(&twice, 1);
-    point_prepare(&step, &twice);
-    products[0] = p[0].z;
-    for (int j = 1; j < MULTIPLES; j++) {
-        p[j] = p[j - 1];
-        point_add_prepared(&p[j], &step);
-        fe_multiply(&products[j], &products[j - 1], &p[j].z);
+    point_prepare(&step, difference);
+    products[0] = next->z;
+    for (unsigned j = 0; j < count; j++) {
+        p[j] = *next;
+        point_add_prepared(next, &step);
+        if (j > 0)
+            fe_multiply(&products[j], &products[j - 1], &p[j].z);
     }
-    EACH last[k] = products[MULTIPLES - 1];
+    EACH last[k] = products[count - 1];
     invert(inverse, last);
-    for (int j = MULTIPLES; j-- > 0;) {
+    for (unsigned j = count; j-- > 0;) {
         uint64_t *rows[LANES];
         fe own = inverse[0];
         if (j > 0)
@@ -544,7 +545,49 @@ static void LEVEL(multiples)(const uint64_t *const *points, uint64_t (*const *ta
         affine_store(rows, &q);
     }
 }
+
+#if LANES >= 4
+static void LEVEL(multiples)(const uint64_t *const *points, uint64_t (*const *tables)[P2L_AFFINE_WORDS])
+{
+    point p, twice;
+    affine q;
+    affine_load(&q, points);
+    point_from_affine(&p, &q);
+    twice = p;
+    point_double(&twice, 1);
+    store_progression(&p, &twice, P2L_BLOCK_POINTS / 2, tables);
+}
 #endif
+
+/* A lane for each window. All lanes double the same point, and each takes its own power of two on the way. */
+static void LEVEL(windows)(const uint64_t record[P2L_AFFINE_WORDS], unsigned width, uint64_t (*table)[P2L_AFFINE_WORDS])
+{
+    const unsigned digits = 1u << (width - 1), some = digits < MAX_PROGRESSION ? digits : MAX_PROGRESSION;
+    const uint64_t *from[LANES];
+    point power;
+    affine q;
+    for (int i = 0; i < LANES; i++)
+        from[i] = record;
+    affine_load(&q, from);
+    point_from_affine(&power, &q);
+    for (unsigned window = 0; window < 256 / width; window += LANES) {
+        point unit = power;
+        for (int i = 0; i < LANES; i++) {
+            fe_select(&unit.plus, &unit.plus, &power.plus, 1u << i);
+            fe_select(&unit.minus, &unit.minus, &power.minus, 1u << i);
+            fe_select(&unit.z, &unit.z, &power.z, 1u << i);
+            fe_select(&unit.t, &unit.t, &power.t, 1u << i);
+            point_double(&power, width);
+        }
+        point next = unit;
+        for (unsigned done = 0; done < digits; done += some) {
+            uint64_t (*rows[LANES])[P2L_AFFINE_WORDS];
+            for (unsigned i = 0; i < LANES; i++)
+                rows[i] = table + (window + i) * digits + done;
+            store_progression(&next, &unit, some, rows);
+        }
+    }
+}
 
 /* Single signatures ----------------------------------------------------------------------------------------------- */
 
@@ -713,6 +756,7 @@ const struct p2l_ed25519_kernels LEVEL(p2l_ed25519) = {
     NULL,
     NULL,
 #endif
+    LEVEL(windows),
     LEVEL(verify_each),
     LEVEL(p2l_sha512_compress),
     LEVEL(probe),

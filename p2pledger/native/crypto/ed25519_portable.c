@@ -411,3 +411,55 @@ int p2l_ed25519_is_small(const uint64_t record[P2L_POINT_WORDS])
     point_double(&p, 3);
     return (int)point_neutral_lanes(&p);
 }
+
+/* 1/z = z^(p - 2) with p - 2 = 32 (2^250 - 1) + 11. Takes half the time of `invert`, which computes a pair. */
+static void invert_one(fe *inverse, const fe *z)
+{
+    fe power = *z; /* z^(2^ones - 1), where `ones` takes the bits of 250 from the top */
+    for (int bit = 6, ones = 1; bit >= 0; ones = 250 >> bit--) {
+        const fe before = power;
+        for (int i = 0; i < ones; i++)
+            fe_square(&power, &power);
+        fe_multiply(&power, &power, &before);
+        if (250 >> bit & 1) {
+            fe_square(&power, &power);
+            fe_multiply(&power, &power, z);
+        }
+    }
+    for (int bit = 4; bit >= 0; bit--) {
+        fe_square(&power, &power);
+        if (11 >> bit & 1)
+            fe_multiply(&power, &power, z);
+    }
+    *inverse = power;
+}
+
+/* x = (plus - minus) / 2Z and y = (plus + minus) / 2Z, with one inversion for all points. */
+void p2l_ed25519_encode(const uint64_t (*records)[P2L_POINT_WORDS], size_t count, uint8_t (*encodings)[32])
+{
+    fe products[P2L_CONFIRM_MAX + 1], inverse; /* products[i]: of the Z of the points before i */
+    point p;
+    fe_constant(&products[0], ONE);
+    for (size_t i = 0; i < count; i++) {
+        point_read(&p, records[i]);
+        fe_multiply(&products[i + 1], &products[i], &p.z);
+    }
+    fe_add(&inverse, &products[count], &products[count]);
+    invert_one(&inverse, &inverse);
+    for (size_t i = count; i-- > 0;) {
+        fe own, x, y;
+        point_read(&p, records[i]);
+        fe_multiply(&own, &inverse, &products[i]);
+        fe_multiply(&inverse, &inverse, &p.z);
+        fe_subtract(&x, &p.plus, &p.minus);
+        fe_multiply(&x, &x, &own);
+        fe_add(&y, &p.plus, &p.minus);
+        fe_multiply(&y, &y, &own);
+        canonical(&y, &y);
+        const uint64_t *const l = y.limb;
+        const uint64_t words[4] = {l[0] | l[1] << 51, l[1] >> 13 | l[2] << 38, l[2] >> 26 | l[3] << 25,
+                                   l[3] >> 39 | l[4] << 12 | (uint64_t)fe_odd_lanes(&x) << 63};
+        for (int j = 0; j < 32; j++)
+            encodings[i][j] = (uint8_t)(words[j / 8] >> j % 8 * 8);
+    }
+}
