@@ -17,7 +17,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import pairwise
 from typing import Final
 
 from p2pledger import core
@@ -33,14 +32,17 @@ __all__ = ["Tally", "certificate_fault", "valid_votes"]
 
 def valid_votes(network_id: bytes, validators: Validators, votes: Sequence[Vote]) -> list[bool]:
     """Which of these votes carry a good signature of their signer, in one batch. Signers must be in range."""
-    if not votes:
-        return []
-    flags = core.verify_batch(
-        b"".join(validators.members[vote.signer].key for vote in votes),
-        b"".join(vote.signature for vote in votes),
-        [vote.message(network_id) for vote in votes],
-    )
-    return [flag == 1 for flag in flags]
+    signatures = [(vote.signer, vote.signature) for vote in votes]
+    return [flag == 1 for flag in _verify(validators, signatures, [vote.message(network_id) for vote in votes])]
+
+
+def _verify(validators: Validators, signatures: Sequence[tuple[int, bytes]], messages: Sequence[bytes]) -> bytes:
+    """A flag for each (signer, signature) and its message: 1 if it is valid."""
+    if not signatures:
+        return b""
+    members = validators.members
+    keys = b"".join([members[signer].key for signer, _ in signatures])
+    return core.verify_batch(keys, b"".join([signature for _, signature in signatures]), messages)
 
 
 def certificate_fault(
@@ -56,32 +58,20 @@ def certificate_fault(
 
     Signatures that stand in ``known`` as checked are not checked again.
     """
-    signers = certificate.signers
-    repeats = faults.double_counted_signer
-    if not signers or any(first > second or (first == second and not repeats) for first, second in pairwise(signers)):
+    signers, members = list(certificate.signers), validators.members
+    kind, block, unchecked = certificate.kind, certificate.block, certificate.signatures
+    if not signers or signers != sorted(signers if faults.double_counted_signer else set(signers)):
         return "bad_certificate"
-    if signers[-1] >= len(validators) or signers[0] < 0:
+    if signers[-1] >= len(members) or signers[0] < 0:
         return "unknown_signer"
-    if (certificate.kind is VoteKind.NULLIFY) != (certificate.block == ZERO_HASH):
+    if (kind is VoteKind.NULLIFY) != (block == ZERO_HASH):
         return "bad_certificate"
-    weight = sum(validators.members[signer].weight for signer in signers) if repeats else validators.weight_of(signers)
-    if weight < quorum:
+    if sum([members[signer].weight for signer in signers]) < quorum:
         return "too_few_signers"
-    message = vote_message(network_id, certificate.epoch, certificate.view, certificate.kind, certificate.block)
-    unchecked = [
-        (signer, signature)
-        for signer, signature in certificate.signatures
-        if known is None or not known.holds_checked(certificate.kind, certificate.block, signer, signature)
-    ]
-    if unchecked:
-        flags = core.verify_batch(
-            b"".join(validators.members[signer].key for signer, _ in unchecked),
-            b"".join(signature for _, signature in unchecked),
-            [message] * len(unchecked),
-        )
-        if flags != b"\x01" * len(unchecked):
-            return "bad_signature"
-    return None
+    if known is not None:
+        unchecked = tuple([row for row in unchecked if not known.holds_checked(kind, block, row[0], row[1])])
+    message = vote_message(network_id, certificate.epoch, certificate.view, kind, block)
+    return "bad_signature" if 0 in _verify(validators, unchecked, [message] * len(unchecked)) else None
 
 
 def _evidence(first: Vote, second: Vote) -> Evidence:
@@ -106,7 +96,7 @@ class _Slot:
 class Tally:
     """All votes of one view. Bounded: three slots for each validator."""
 
-    __slots__ = ("_accused", "_certificates", "_network_id", "_slots", "_validators", "_weights")
+    __slots__ = ("_accused", "_block", "_certificates", "_is_split", "_network_id", "_slots", "_validators", "_weights")
 
     def __init__(self, network_id: bytes, validators: Validators) -> None:
         self._network_id = network_id
@@ -116,6 +106,10 @@ class Tally:
         """Of the slots, so that a vote costs the same however many there are."""
         self._certificates: list[Certificate] = []
         self._accused: set[int] = set()
+        self._block: bytes | None = None
+        """The first block that a vote or certificate named; zero for a nullify."""
+        self._is_split = False
+        """Whether another one was named since. Until then there is no contradiction to look for."""
 
     def clear(self) -> None:
         """Forgets all votes (the view is long past)."""
@@ -123,6 +117,7 @@ class Tally:
         self._weights.clear()
         self._certificates.clear()
         self._accused.clear()
+        self._block, self._is_split = None, False
 
     def holds(self, vote: Vote) -> bool:
         """Whether this very vote is stored."""
@@ -142,7 +137,8 @@ class Tally:
         """Stores a vote whose epoch, view and signer are right. ``checked``: its signature is known to be good."""
         slot = self._slots.get((vote.kind, vote.signer))
         if slot is None:
-            return self._contradiction(self._fill(_Slot(vote, sender, checked)))
+            slot = self._fill(_Slot(vote, sender, checked))
+            return self._contradiction(slot) if self._is_split else []
         if slot.vote == vote:
             slot.checked = slot.checked or checked
             return []
@@ -163,6 +159,9 @@ class Tally:
     def learn(self, certificate: Certificate) -> list[Effect]:
         """Remembers a valid certificate of this view; evidence against those who signed it and said otherwise here."""
         self._certificates.append(certificate)
+        self._note(certificate.block)
+        if not self._is_split:
+            return []
         found: list[Effect] = []
         for signer, signature in certificate.signatures:
             for kind in _EXCLUDED[certificate.kind]:
@@ -171,6 +170,12 @@ class Tally:
                     said = replace(slot.vote, kind=certificate.kind, block=certificate.block, signature=signature)
                     found += self._accuse(slot, said)
         return found
+
+    def _note(self, block: bytes) -> None:
+        if self._block is None:
+            self._block = block
+        elif block != self._block:
+            self._is_split = True
 
     def _contradiction(self, slot: _Slot) -> list[Effect]:
         """Evidence, if this signer says otherwise in another slot or in a certificate."""
@@ -202,6 +207,7 @@ class Tally:
 
     def _fill(self, slot: _Slot) -> _Slot:
         vote = slot.vote
+        self._note(vote.block)
         self._slots[vote.kind, vote.signer] = slot
         weight = self._weights.get((vote.kind, vote.block), 0)
         self._weights[vote.kind, vote.block] = weight + self._validators.members[vote.signer].weight
@@ -215,13 +221,17 @@ class Tally:
             del self._weights[vote.kind, vote.block]
 
     def _check(self, slots: Sequence[_Slot]) -> list[Effect]:
-        """Checks what is unchecked among ``slots``; bad ones lose their slot, and their bringers are named."""
+        """Verifies the unchecked ones of ``slots``, which are votes for one thing. A forged vote loses its slot, and
+        its sender is named."""
         unchecked = [slot for slot in slots if not slot.checked]
-        flags = valid_votes(self._network_id, self._validators, [slot.vote for slot in unchecked])
+        if not unchecked:
+            return []
+        signatures = [(slot.vote.signer, slot.vote.signature) for slot in unchecked]
+        flags = _verify(self._validators, signatures, [unchecked[0].vote.message(self._network_id)] * len(unchecked))
         found: list[Effect] = []
-        for slot, good in zip(unchecked, flags, strict=True):
-            slot.checked = good
-            if not good:
+        for slot, flag in zip(unchecked, flags, strict=True):
+            slot.checked = flag == 1
+            if not slot.checked:
                 self._empty(slot)
                 found.append(Offence(slot.sender, "bad_signature"))
         return found
@@ -234,7 +244,7 @@ class Tally:
         """The weight of good votes for this; below ``enough`` nothing is checked and the answer is 0."""
         if self.weight(kind, block) < enough:
             return 0, []
-        found = self._check([slot for slot in self._of(kind) if slot.vote.block == block])
+        found = self._check(self._of(kind, block))
         return self.weight(kind, block), found
 
     def certificate(self, kind: VoteKind, block: bytes, quorum: int) -> tuple[Certificate | None, list[Effect]]:
@@ -242,8 +252,7 @@ class Tally:
         weight, found = self.checked_weight(kind, block, quorum)
         if weight < quorum:
             return None, found
-        votes = {slot.vote.signer: slot.vote for slot in self._of(kind) if slot.vote.block == block}
-        return Certificate.of(votes), found
+        return Certificate.of({slot.vote.signer: slot.vote for slot in self._of(kind, block)}), found
 
-    def _of(self, kind: VoteKind) -> list[_Slot]:
-        return [slot for (held, _), slot in self._slots.items() if held is kind]
+    def _of(self, kind: VoteKind, block: bytes) -> list[_Slot]:
+        return [slot for slot in self._slots.values() if slot.vote.kind is kind and slot.vote.block == block]
