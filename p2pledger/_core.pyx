@@ -11,10 +11,14 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from cpython.list cimport PyList_New
 from cpython.long cimport PyLong_AsLongAndOverflow, PyLong_CheckExact
 from cpython.object cimport PyObject
-from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
+from cpython.ref cimport Py_INCREF
+from cpython.tuple cimport PyTuple_New, PyTuple_SET_ITEM
+from cpython.unicode cimport PyUnicode_AsUTF8AndSize, PyUnicode_DecodeUTF8
+from libc.stdint cimport SIZE_MAX, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free, malloc
 from libc.string cimport memcpy, memset
 
+from p2pledger._reference import codec as _reference_codec
 from p2pledger._reference.arguments import (
     as_codes,
     as_index,
@@ -214,6 +218,18 @@ cdef extern from "p2l.h" nogil:
     int p2l_settle_due(p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,
                        p2l_moved *moved)
 
+cdef extern from "messagepack.h" nogil:
+    struct p2l_reader:
+        const uint8_t *data
+        size_t position, end
+    p2l_reader p2l_reader_over(p2l_span span)
+    int p2l_skip_value(p2l_reader *reader, unsigned depth)
+    int p2l_read_uint(p2l_reader *reader, uint64_t *value)
+    int p2l_read_binary(p2l_reader *reader, size_t least, size_t most, const uint8_t **bytes)
+    int p2l_read_text(p2l_reader *reader, size_t least, size_t most, const uint8_t **bytes)
+    int p2l_read_array(p2l_reader *reader, uint64_t *count)
+    size_t p2l_write_uint(uint8_t *out, uint64_t value)
+
 
 # Arguments -------------------------------------------------------------------------------------------------------
 
@@ -292,6 +308,153 @@ cdef list gathered(object values, str name, p2l_span **spans):
     items = as_bytes_list(values, name)
     spans[0] = spans_of(items)
     return items
+
+
+# Canonical MessagePack -------------------------------------------------------------------------------------------
+
+
+cdef unsigned MAX_DEPTH = _reference_codec.MAX_DEPTH
+
+
+cdef size_t write_head(uint8_t *out, size_t length, uint8_t fixed, size_t fixes, uint8_t one, uint8_t two) except 0:
+    """Writes a length: below `fixes` added to `fixed`, else in one byte after `one` (0 for arrays, which have no
+    such form), in two after `two`, or in four after `two` + 1."""
+    cdef size_t width, i
+    if length < fixes:
+        out[0] = fixed | length
+        return 1
+    if length >> 16 >> 16:
+        raise ValueError
+    width = 1 if length < 0x100 and one else 2 if length < 0x10000 else 4
+    out[0] = one if width == 1 else two + (width == 4)
+    for i in range(width):
+        out[width - i] = <uint8_t> (length >> 8 * i)
+    return 1 + width
+
+
+cdef size_t write_value(object value, uint8_t *out, unsigned depth) except 0:
+    """Writes a value, or only measures it where `out` is NULL, and returns its size."""
+    cdef uint8_t spare[9]
+    cdef uint8_t *head = &spare[0] if out == NULL else out
+    cdef const char *body
+    cdef Py_ssize_t length, i
+    cdef size_t size
+    cdef PyObject **items
+    if type(value) is int:
+        return p2l_write_uint(head, <uint64_t> value)
+    if type(value) is bytes:
+        body, length = PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value)
+        size = write_head(head, length, 0, 0, 0xc4, 0xc5)
+    elif type(value) is str:
+        body = PyUnicode_AsUTF8AndSize(value, &length)
+        size = write_head(head, length, 0xa0, 32, 0xd9, 0xda)
+    elif (type(value) is tuple or type(value) is list) and depth > 0:
+        items, length = PySequence_Fast_ITEMS(value), len(value)
+        size = write_head(head, length, 0x90, 16, 0, 0xdc)
+        for i in range(length):
+            size += write_value(<object> items[i], NULL if out == NULL else out + size, depth - 1)
+        return size
+    elif value is None or value is False or value is True:
+        head[0] = 0xc0 if value is None else 0xc2 if value is False else 0xc3
+        return 1
+    else:
+        raise ValueError
+    if out != NULL:
+        memcpy(out + size, body, length)
+    return size + length
+
+
+def encode_value(value):
+    """The canonical encoding of a value. TypeError or ValueError for a value outside the allowed types."""
+    cdef size_t size = 0
+    cdef bytes data
+    try:
+        size = write_value(value, NULL, MAX_DEPTH)
+    except (ValueError, OverflowError):
+        pass
+    if size == 0:
+        return _reference_codec.encode_value(value)
+    # No Python code and no garbage collection runs between the two passes, so a list cannot change.
+    data = PyBytes_FromStringAndSize(NULL, size)
+    write_value(value, <uint8_t *> PyBytes_AS_STRING(data), MAX_DEPTH)
+    return data
+
+
+cdef object read_value(p2l_reader *reader):
+    """The next value of bytes that p2l_skip_value has accepted."""
+    cdef uint8_t head = reader.data[reader.position]
+    cdef const uint8_t *body = NULL
+    cdef uint64_t number = 0, i
+    if head < 0x80 or 0xcc <= head <= 0xcf:
+        p2l_read_uint(reader, &number)
+        return number
+    if 0xc4 <= head <= 0xc6:
+        p2l_read_binary(reader, 0, SIZE_MAX, &body)
+        return copied(body, reader.data + reader.position - body)
+    if 0xa0 <= head <= 0xbf or 0xd9 <= head <= 0xdb:
+        p2l_read_text(reader, 0, SIZE_MAX, &body)
+        return PyUnicode_DecodeUTF8(<const char *> body, reader.data + reader.position - body, NULL)
+    if 0xc0 <= head <= 0xc3:
+        reader.position += 1
+        return None if head == 0xc0 else head == 0xc3
+    p2l_read_array(reader, &number)
+    items = PyTuple_New(number)
+    for i in range(number):
+        item = read_value(reader)
+        Py_INCREF(item)
+        PyTuple_SET_ITEM(items, i, item)
+    return items
+
+
+def decode_value(data):
+    """The value of canonical bytes; arrays become tuples. ValueError for all other bytes."""
+    cdef p2l_reader reader
+    cdef bytes whole
+    if type(data) is bytes or type(data) is memoryview:
+        whole = as_bytes(data, "data")
+        reader = p2l_reader_over(span_of(whole))
+        # Nothing is allocated before all bytes are checked.
+        if p2l_skip_value(&reader, MAX_DEPTH) and reader.position == reader.end:
+            reader.position = 0
+            return read_value(&reader)
+    return _reference_codec.decode_value(data)
+
+
+@cython.boundscheck(True)
+cdef int fits(object value, tuple shape) except -1:
+    cdef Py_ssize_t i
+    cdef str kind = shape[0]
+    if kind == "number":
+        return type(value) is int and shape[1] <= value <= shape[2]
+    if kind == "bytes":
+        return type(value) is bytes and <size_t> shape[1] <= <size_t> PyBytes_GET_SIZE(value) <= <size_t> shape[2]
+    if kind == "record":
+        if type(value) is not tuple or len(<tuple> value) != len(shape) - 1:
+            return False
+        for i in range(len(shape) - 1):
+            if not fits((<tuple> value)[i], shape[i + 1]):
+                return False
+        return True
+    if kind != "list":
+        raise ValueError(f"shape {kind!r} is not supported")
+    if type(value) is not tuple or not shape[1] <= len(<tuple> value) <= shape[2]:
+        return False
+    previous = None
+    for item in <tuple> value:
+        if not fits(item, shape[4]):
+            return False
+        if shape[3]:
+            while type(item) is tuple:
+                item = (<tuple> item)[0]
+            if previous is not None and not previous < item:
+                return False
+            previous = item
+    return True
+
+
+def has_shape(value, shape):
+    """Whether a decoded value has a shape made of "number", "bytes", "record" and "list" (schema/fields.py)."""
+    return fits(value, shape) == 1
 
 
 # Hashing and RFC 9162 trees --------------------------------------------------------------------------------------
@@ -839,6 +1002,7 @@ def validate(data, network_id, limits):
 def encode_batch(network_id, maker, epoch, sequence, transactions):
     """The unsigned batch of the protocol around the bytes of signed transactions, which are not checked here."""
     cdef list items = as_bytes_list(transactions, "transactions")
+    cdef uint8_t head[5]
     if not items:
         raise ValueError("transactions must not be empty")
     return b"".join(
@@ -847,32 +1011,12 @@ def encode_batch(network_id, maker, epoch, sequence, transactions):
             as_width(network_id, 8, "network_id"),
             b"\xc4\x20",
             as_width(maker, 32, "maker"),
-            encode_uint(as_uint64(epoch, "epoch")),
-            encode_uint(as_uint64(sequence, "sequence")),
-            encode_array_head(len(items)),
+            encode_value(as_uint64(epoch, "epoch")),
+            encode_value(as_uint64(sequence, "sequence")),
+            copied(head, write_head(head, len(items), 0x90, 16, 0, 0xdc)),
             *items,
         ]
     )
-
-
-cdef bytes encode_uint(uint64_t value):
-    if value < 0x80:
-        return bytes((value,))
-    if value < 0x100:
-        return b"\xcc" + int(value).to_bytes(1, "big")
-    if value < 0x10000:
-        return b"\xcd" + int(value).to_bytes(2, "big")
-    if value < 0x100000000:
-        return b"\xce" + int(value).to_bytes(4, "big")
-    return b"\xcf" + int(value).to_bytes(8, "big")
-
-
-cdef bytes encode_array_head(size_t count):
-    if count < 16:
-        return bytes((0x90 | count,))
-    if count < 0x10000:
-        return b"\xdc" + int(count).to_bytes(2, "big")
-    return b"\xdd" + int(count).to_bytes(4, "big")
 
 
 def batch_digest(batch):

@@ -44,9 +44,12 @@ __all__ = [
     "batch_digest",
     "compiled",
     "compiler",
+    "decode_value",
     "description",
     "empty_state",
     "encode_batch",
+    "encode_value",
+    "has_shape",
     "level",
     "levels",
     "merkle_proof",
@@ -125,8 +128,11 @@ if TYPE_CHECKING:
         Version,
         batch_digest,
         compiler,
+        decode_value,
         empty_state,
         encode_batch,
+        encode_value,
+        has_shape,
         level,
         levels,
         merkle_proof,
@@ -161,7 +167,9 @@ else:
         _chosen = _reference
         compiled = False
         _reason = str(error)
-    if any(not hasattr(_chosen.Branch, name) for name in vars(_reference.Branch) if not name.startswith("_")):
+    if any(not hasattr(_chosen.Branch, name) for name in vars(_reference.Branch) if not name.startswith("_")) or any(
+        not hasattr(_chosen, name) for name in set(__all__) & set(_reference.__all__) - {"verify_zip215"}
+    ):
         raise ImportError("the compiled core is older than its sources: `make environment` builds it anew")
 
     Branch = _chosen.Branch
@@ -169,8 +177,11 @@ else:
     Version = _chosen.Version
     batch_digest = _chosen.batch_digest
     compiler = _chosen.compiler
+    decode_value = _chosen.decode_value
     empty_state = _chosen.empty_state
     encode_batch = _chosen.encode_batch
+    encode_value = _chosen.encode_value
+    has_shape = _chosen.has_shape
     level = _chosen.level
     levels = _chosen.levels
     merkle_proof = _chosen.merkle_proof

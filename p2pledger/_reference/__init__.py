@@ -13,6 +13,7 @@ Its files are named after those of native/. `values.py` and `arguments.py` serve
 
 from p2pledger._moved import moved_names
 from p2pledger._reference.arguments import check_batch_arguments
+from p2pledger._reference.codec import decode_value, encode_value, has_shape
 from p2pledger._reference.dispatch import compiler, level, levels, set_level
 from p2pledger._reference.ed25519 import verify_batch, verify_zip215
 from p2pledger._reference.execute import (
@@ -121,8 +122,11 @@ __all__ = [
     "batch_digest",
     "check_batch_arguments",
     "compiler",
+    "decode_value",
     "empty_state",
     "encode_batch",
+    "encode_value",
+    "has_shape",
     "level",
     "levels",
     "merkle_proof",

@@ -246,6 +246,33 @@ int p2l_read_policy(struct p2l_reader *reader, struct p2l_policy *policy)
     return policy->version != 0 || p2l_refuse(reader, P2L_BAD_FORM, at);
 }
 
+int p2l_skip_value(struct p2l_reader *reader, unsigned depth)
+{
+    const uint8_t *bytes;
+    uint64_t number;
+    uint8_t head;
+    if (!p2l_read_head(reader, &head))
+        return 0;
+    if (head == 0xc0 || head == 0xc2 || head == 0xc3) {
+        reader->position++;
+        return 1;
+    }
+    if (head >= 0xc4 && head <= 0xc6)
+        return p2l_read_binary(reader, 0, SIZE_MAX, &bytes);
+    if ((head >= 0xa0 && head <= 0xbf) || (head >= 0xd9 && head <= 0xdb))
+        return p2l_read_text(reader, 0, SIZE_MAX, &bytes);
+    if (head < 0x80 || (head >= 0xcc && head <= 0xcf))
+        return p2l_read_uint(reader, &number);
+    if (depth == 0)
+        return p2l_refuse(reader, P2L_BAD_FORM, reader->position);
+    if (!p2l_read_array(reader, &number))
+        return 0;
+    while (number-- > 0)
+        if (!p2l_skip_value(reader, depth - 1))
+            return 0;
+    return 1;
+}
+
 size_t p2l_write_uint(uint8_t *out, uint64_t value)
 {
     if (value < 0x80) {

@@ -51,6 +51,8 @@ int p2l_read_text(struct p2l_reader *reader, size_t least, size_t most, const ui
 int p2l_read_array(struct p2l_reader *reader, uint64_t *count);
 int p2l_read_fields(struct p2l_reader *reader, uint64_t count);
 int p2l_read_versioned(struct p2l_reader *reader, uint64_t count);
+/* Any one value, in at most `depth` nested arrays. */
+int p2l_skip_value(struct p2l_reader *reader, unsigned depth);
 
 struct p2l_policy {
     uint64_t threshold, version;

@@ -1,8 +1,8 @@
 """Canonical MessagePack: one value, one encoding.
 
-Values are unsigned 64-bit integers, bytes, text, arrays (tuples), None and booleans. The encoder is msgpack's own,
-which writes shortest forms; the decoder refuses whatever does not encode back to the very same bytes, so there is no
-second way to write anything that is hashed, signed or stored (docs/reference/protocol/encoding.md).
+Values are unsigned 64-bit integers, bytes, text, arrays (tuples), None and booleans. The encoder writes shortest forms
+and the decoder refuses all others, so there is no second way to write anything that is hashed, signed or stored
+(docs/reference/protocol/encoding.md). Both run in the core.
 
 Transactions in batches never come through here: the core scans them (``core.scan_batch``).
 """
@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgpack
 
+from p2pledger import core
 from p2pledger.primitives.errors import PeerFault
 
 __all__ = ["MAX_DEPTH", "U64_MAX", "Fields", "Value", "decode", "decode_own", "encode", "encode_own"]
@@ -22,17 +23,11 @@ Value = Any
 
 MAX_DEPTH: Final = 16
 U64_MAX: Final = 2**64 - 1
-_SMALL_BYTES: Final = 1_024
-_PLAIN: Final = frozenset({bytes, str, bool, type(None)})
-"""Types whose values are good whatever they are."""
 
 
 def encode(value: Value) -> bytes:
     """The canonical encoding of ``value``. TypeError or ValueError for a value outside the allowed types."""
-    _check(value, 0)
-    # A packer for each value, because threads must not share one. (``packb`` does the same in twice the time.)
-    packed: bytes = msgpack.Packer().pack(value)
-    return packed
+    return core.encode_value(value)
 
 
 def decode(data: bytes | memoryview, *, limit_bytes: int, what: str) -> Value:
@@ -41,21 +36,12 @@ def decode(data: bytes | memoryview, *, limit_bytes: int, what: str) -> Value:
     PeerFault ``too_large`` above ``limit_bytes`` (checked before anything is parsed), ``malformed`` for every encoding
     that is not canonical. ``what`` names the object in the error.
     """
-    size_bytes = len(data)
-    if size_bytes > limit_bytes:
-        raise PeerFault(f"{what} of {size_bytes} bytes exceeds {limit_bytes}", code="too_large")
+    if len(data) > limit_bytes:
+        raise PeerFault(f"{what} of {len(data)} bytes exceeds {limit_bytes}", code="too_large")
     try:
-        if size_bytes > _SMALL_BYTES:
-            _skip(data)
-        # What claims to be longer than ``data`` is refused before it is allocated: that is the unpacker's default.
-        value = msgpack.unpackb(data, use_list=False, max_map_len=0, max_ext_len=0)
-        _check(value, 0)
-        canonical = msgpack.Packer().pack(value) == data
-    except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise PeerFault(f"{what} is not canonical MessagePack", why=_reason(error), code="malformed") from None
-    if not canonical:
-        raise PeerFault(f"{what} is not canonical MessagePack", why="a shorter form exists", code="malformed")
-    return value
+        return core.decode_value(data)
+    except ValueError as error:
+        raise PeerFault(f"{what} is not canonical MessagePack", why=str(error), code="malformed") from None
 
 
 def decode_own(data: bytes, *, what: str) -> Value:
@@ -63,7 +49,8 @@ def decode_own(data: bytes, *, what: str) -> Value:
     try:
         return msgpack.unpackb(data, use_list=False, max_map_len=0, max_ext_len=0)
     except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise PeerFault(f"{what} is not MessagePack", why=_reason(error), code="malformed") from None
+        why = str(error) or type(error).__name__
+        raise PeerFault(f"{what} is not MessagePack", why=why, code="malformed") from None
 
 
 def encode_own(value: Value) -> bytes:
@@ -75,39 +62,6 @@ def encode_own(value: Value) -> bytes:
 def big_bytes(number: int) -> bytes:
     """Return a natural number of any size in big-endian bytes, for sums that a 64-bit integer may not hold."""
     return number.to_bytes((number.bit_length() + 7) // 8, "big")
-
-
-def _skip(data: bytes | memoryview) -> None:
-    """Walk to the end of a value without making anything; an error of msgpack's where it has no end.
-
-    The unpacker makes room for a whole array when it sees its head, and nests a thousand of them: each may claim as
-    many items as ``data`` have bytes, and all their rooms stand at once. In a value that has an end each item has a
-    byte of its own. What is small cannot do harm, and does not pay for the walk.
-    """
-    unpacker = msgpack.Unpacker(None, max_buffer_size=len(data), read_size=len(data))
-    unpacker.feed(data)
-    unpacker.skip()
-
-
-def _reason(error: BaseException) -> str:
-    return str(error) or type(error).__name__
-
-
-def _check(value: Value, depth: int) -> None:
-    kind = type(value)
-    if kind is tuple or kind is list:
-        if depth == MAX_DEPTH:
-            raise ValueError(f"nested deeper than {MAX_DEPTH}")
-        for item in value:
-            # Most items are plain or small numbers: no call for those.
-            inner = type(item)
-            if inner not in _PLAIN and (inner is not int or not 0 <= item <= U64_MAX):
-                _check(item, depth + 1)
-    elif kind is int:
-        if not 0 <= value <= U64_MAX:
-            raise ValueError("an integer is outside 0 .. 2^64 - 1")
-    elif kind not in _PLAIN:
-        raise TypeError(f"{kind.__name__} is not an allowed type")
 
 
 class Fields:

@@ -206,3 +206,30 @@ def test_both_read_the_same_texts(text: bytes) -> None:
     for scan in (_reference.scan_transactions, core.scan_transactions):
         columns, _ = scan([data], samples.NETWORK, WIDE)
         assert (columns.count == 1) is good
+
+
+@pytest.mark.parametrize(
+    ("decode", "originals"),
+    [
+        (Vote.decode, [samples.vote(kind=kind).encode() for kind in VoteKind]),
+        (Certificate.decode, [samples.certificate(kind).encode() for kind in VoteKind]),
+        (Block.decode, [samples.full_block().encode(), samples.full_block().sealed(samples.KEYS[0]).encode()]),
+        (decode_message, [message.encode() for message in samples.sample_messages()]),
+    ],
+    ids=["vote", "certificate", "block", "message"],
+)
+def test_checking_the_shape_agrees_with_reading_each_field(
+    decode: Callable[[bytes], object], originals: list[bytes], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def outcome(data: bytes) -> str:
+        try:
+            return repr(decode(data))
+        except PeerFault as error:
+            return f"{error.code}: {error}"
+
+    rng, inputs, count = random.Random(27), list(originals), 1_500 // len(originals)
+    for original in originals:
+        inputs += [*samples.spoiled_bytes(original, rng, count // 3), *samples.spoiled_values(original, rng, count)]
+    by_shape = [outcome(data) for data in inputs]
+    monkeypatch.setattr(core, "has_shape", lambda value, shape: False)
+    assert [outcome(data) for data in inputs] == by_shape

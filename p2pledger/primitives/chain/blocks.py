@@ -7,7 +7,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.primitives.chain.activation import FIRST_RULES, may_exist
-from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG, BLOCK_TAG, SEAL_TAG, ZERO_HASH, tagged_hash
@@ -22,6 +22,22 @@ MAX_BLOCK_BYTES: Final = 65_536
 MAX_PROOF_BYTES: Final = 512
 SEAL_BYTES: Final = 64
 _MAX_DIGESTS: Final = 1_900
+
+# The core checks a value against its shape in one call. Only a value that fails is read field by field, for the error.
+_NUMBER: Final = ("number", 0, U64_MAX)
+_HASH: Final = ("bytes", 32, 32)
+_HEADER: Final = (
+    "record",
+    ("number", 1, 1),
+    ("bytes", 8, 8),
+    *[_NUMBER] * 3,
+    _HASH,
+    _NUMBER,
+    *[_HASH] * 5,
+    _NUMBER,
+    ("bytes", 0, MAX_PROOF_BYTES),
+)
+_BLOCK: Final = ("record", _HEADER, ("list", 0, _MAX_DIGESTS, False, _HASH), ("bytes", 0, SEAL_BYTES))
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,8 +105,7 @@ class Header:
             fields.integer("protocol_version"),
             fields.binary("proof", most=MAX_PROOF_BYTES),
         )
-        if not may_exist(header.protocol_version):
-            raise PeerFault(f"protocol version {header.protocol_version} is unknown", code="unknown_version")
+        _check_version(header)
         return header
 
 
@@ -123,17 +138,32 @@ class Block:
     @classmethod
     def decode(cls, data: bytes) -> Block:
         """PeerFault for bad form, and where ``batches_root`` does not commit to exactly these digests."""
-        fields = Fields(decode(data, limit_bytes=MAX_BLOCK_BYTES, what="block"), what="block", count=3)
-        header = Header.of(fields.array("header", most=14))
-        digests = fields.binaries("digests", 32, most=_MAX_DIGESTS)
-        if len(set(digests)) != len(digests):
-            raise PeerFault("a digest stands twice in a block", code="duplicate_batch")
-        if core.merkle_root(digests) != header.batches_root:
-            raise PeerFault("batches_root does not match the digests", code="bad_batches_root")
-        seal = fields.binary("seal", most=SEAL_BYTES)
+        values = decode(data, limit_bytes=MAX_BLOCK_BYTES, what="block")
+        if core.has_shape(values, _BLOCK):
+            header, digests, seal = Header(*values[0][1:]), values[1], values[2]
+            _check_version(header)
+            _check_digests(header, digests)
+        else:
+            fields = Fields(values, what="block", count=3)
+            header = Header.of(fields.array("header", most=14))
+            digests = fields.binaries("digests", 32, most=_MAX_DIGESTS)
+            _check_digests(header, digests)
+            seal = fields.binary("seal", most=SEAL_BYTES)
         if len(seal) not in (0, SEAL_BYTES):
             raise PeerFault(f"a seal has {len(seal)} bytes", code="malformed")
         return cls(header, digests, seal)
+
+
+def _check_version(header: Header) -> None:
+    if not may_exist(header.protocol_version):
+        raise PeerFault(f"protocol version {header.protocol_version} is unknown", code="unknown_version")
+
+
+def _check_digests(header: Header, digests: tuple[bytes, ...]) -> None:
+    if len(set(digests)) != len(digests):
+        raise PeerFault("a digest stands twice in a block", code="duplicate_batch")
+    if core.merkle_root(digests) != header.batches_root:
+        raise PeerFault("batches_root does not match the digests", code="bad_batches_root")
 
 
 def genesis_block(

@@ -11,13 +11,24 @@ from collections.abc import Mapping
 from enum import IntEnum
 from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
 
+from p2pledger import core
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.frozen_records import once
 from p2pledger.primitives.hashing import PAYLOAD_HEAD_TAG, PAYLOAD_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.reasons import MOST_RULE_BYTES
 from p2pledger.primitives.schema.field_types import Digest
-from p2pledger.primitives.schema.forms import Formed, function_of, read_fields, reader_of, values_of, within
+from p2pledger.primitives.schema.fields import Shape
+from p2pledger.primitives.schema.forms import (
+    Formed,
+    function_of,
+    plain_shapes,
+    read_fields,
+    reader_of,
+    values_of,
+    within,
+)
 
 __all__ = [
     "MAX_ADDRESSES",
@@ -498,6 +509,15 @@ def head_id(head: PayloadHead) -> bytes:
     return tagged_hash(PAYLOAD_HEAD_TAG, encode(head.values()))
 
 
+@once
+def _shape_of(kind: type[Message]) -> Shape | None:
+    """The shape of the encoded array, where that is all there is to check and the values are the fields."""
+    shapes = plain_shapes(kind.form)
+    if shapes is None or hasattr(kind, "check"):
+        return None
+    return ("record", ("number", kind.type, kind.type), *shapes)
+
+
 def decode_message(payload: bytes) -> Message:
     """The message of a frame's payload. PeerFault ``malformed``, ``too_large`` or ``unknown_message``."""
     values = decode(payload, limit_bytes=MAX_MESSAGE_BYTES, what="message")
@@ -506,5 +526,8 @@ def decode_message(payload: bytes) -> Message:
     kind = _MESSAGES.get(values[0])
     if kind is None:
         raise PeerFault(f"message type {values[0]} is unknown", code="unknown_message")
+    shape = _shape_of(kind)
+    if shape is not None and core.has_shape(values, shape):
+        return kind(*values[1:])
     fields = Fields(values, what=kind.__name__, count=kind.count, version=kind.type)
     return kind.read(fields)

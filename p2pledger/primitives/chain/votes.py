@@ -8,7 +8,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.primitives.chain.validators import Validators
-from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.codec import U64_MAX, Fields, Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import VOTE_TAG, ZERO_HASH
@@ -30,6 +30,15 @@ class VoteKind(IntEnum):
 
 
 _KINDS: Final = {int(kind): kind for kind in VoteKind}
+_NULLIFY: Final = int(VoteKind.NULLIFY)
+
+# The core checks a value against its shape in one call. Only a value that fails is read field by field, for the error.
+_NUMBER: Final = ("number", 0, U64_MAX)
+_SUBJECT: Final = (("number", 1, 1), _NUMBER, _NUMBER, ("number", 1, len(VoteKind)), ("bytes", 32, 32))
+"""Version, epoch, view, kind and block."""
+_SIGNED: Final = (("number", 0, 2**16), ("bytes", 64, 64))
+_VOTE: Final = ("record", *_SUBJECT, *_SIGNED)
+_CERTIFICATE: Final = ("record", *_SUBJECT, ("list", 1, _MAX_SIGNERS, True, ("record", *_SIGNED)))
 
 
 def vote_message(network_id: bytes, epoch: int, view: int, kind: VoteKind, block: bytes) -> bytes:
@@ -45,8 +54,8 @@ def _kind(fields: Fields) -> VoteKind:
     return kind
 
 
-def _check_block(kind: VoteKind, block: bytes) -> None:
-    if (kind is VoteKind.NULLIFY) != (block == ZERO_HASH):
+def _check_block(kind: int, block: bytes) -> None:
+    if (kind == _NULLIFY) != (block == ZERO_HASH):
         raise PeerFault("a nullify vote, and no other, names no block", code="malformed")
 
 
@@ -74,7 +83,12 @@ class Vote:
     @classmethod
     def decode(cls, data: bytes) -> Vote:
         """PeerFault for bad form; the signature is not checked here."""
-        fields = Fields(decode(data, limit_bytes=_MAX_VOTE_BYTES, what="vote"), what="vote", count=7, version=1)
+        values = decode(data, limit_bytes=_MAX_VOTE_BYTES, what="vote")
+        if core.has_shape(values, _VOTE):
+            _, epoch, view, number, block, signer, signature = values
+            _check_block(number, block)
+            return cls(epoch, view, _KINDS[number], block, signer, signature)
+        fields = Fields(values, what="vote", count=7, version=1)
         epoch, view, kind = fields.integer("epoch"), fields.integer("view"), _kind(fields)
         block = fields.binary("block", 32)
         _check_block(kind, block)
@@ -105,7 +119,7 @@ class Certificate:
     def of(cls, votes: Mapping[int, Vote]) -> Certificate:
         """From votes by signer that agree on epoch, view, kind and block."""
         first = next(iter(votes.values()))
-        signatures = tuple((signer, votes[signer].signature) for signer in sorted(votes))
+        signatures = tuple([(signer, votes[signer].signature) for signer in sorted(votes)])
         return cls(first.epoch, first.view, first.kind, first.block, signatures)
 
     def encode(self) -> bytes:
@@ -115,12 +129,12 @@ class Certificate:
     @classmethod
     def decode(cls, data: bytes, *, repeats: bool = False) -> Certificate:
         """PeerFault for bad form; weight and signatures are not checked here. ``repeats`` is for tests only."""
-        fields = Fields(
-            decode(data, limit_bytes=_MAX_CERTIFICATE_BYTES, what="certificate"),
-            what="certificate",
-            count=6,
-            version=1,
-        )
+        values = decode(data, limit_bytes=_MAX_CERTIFICATE_BYTES, what="certificate")
+        if core.has_shape(values, _CERTIFICATE):
+            _, epoch, view, number, block, rows = values
+            _check_block(number, block)
+            return cls(epoch, view, _KINDS[number], block, rows)
+        fields = Fields(values, what="certificate", count=6, version=1)
         epoch, view, kind = fields.integer("epoch"), fields.integer("view"), _kind(fields)
         block = fields.binary("block", 32)
         _check_block(kind, block)
@@ -135,7 +149,7 @@ class Certificate:
 
     @property
     def signers(self) -> tuple[int, ...]:
-        return tuple(signer for signer, _ in self.signatures)
+        return tuple([signer for signer, _ in self.signatures])
 
     def is_valid(self, network_id: bytes, validators: Validators) -> bool:
         """Whether a quorum of this epoch's validators signed it: weight first, then one batch of signatures."""

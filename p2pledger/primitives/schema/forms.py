@@ -307,6 +307,15 @@ def read_fields(form: Form, fields: Fields) -> list[Any]:
     return [field.read(fields) for field in form]
 
 
+def plain_shapes(form: Form) -> tuple[Shape, ...] | None:
+    """Return the shapes for ``core.has_shape`` if all fields are numbers, bytes or lists of these; otherwise None."""
+    for field, _ in fields_within(form):
+        is_scalar = type(field).read is Field.read and field.shape[0] in ("number", "bytes")
+        if not is_scalar and type(field) is not ListOf:
+            return None
+    return tuple([field.shape for field in form])
+
+
 def fields_within(form: Form, depth: int = 0) -> Iterator[tuple[Field, int]]:
     """All fields of a form, those inside lists and records too, each with the number of those around it."""
     for field in form:

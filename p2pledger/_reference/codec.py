@@ -1,0 +1,96 @@
+"""Whole values in canonical MessagePack, for primitives/codec.py (docs/reference/protocol/encoding.md).
+
+The encoder is msgpack's, which writes shortest forms. The decoder refuses whatever does not encode back to the same
+bytes. The compiled core handles good values itself and passes bad ones here, so both raise the same errors.
+"""
+
+from itertools import pairwise
+from typing import Any, Final
+
+import msgpack
+
+from p2pledger._reference.operation_schemas import Shape
+from p2pledger._reference.values import UINT64_MAX
+
+MAX_DEPTH: Final = 16
+_SMALL_BYTES: Final = 1_024
+_PLAIN: Final = frozenset({bytes, str, bool, type(None)})
+"""Types of which every value is allowed."""
+
+
+def encode_value(value: Any) -> bytes:
+    """The canonical encoding of a value. TypeError or ValueError for a value outside the allowed types."""
+    _check(value, 0)
+    # A packer for each value, because threads must not share one. (``packb`` does the same in twice the time.)
+    packed: bytes = msgpack.Packer().pack(value)
+    return packed
+
+
+def decode_value(data: bytes | memoryview) -> Any:
+    """The value of canonical bytes; arrays become tuples. ValueError for all other bytes."""
+    try:
+        if len(data) > _SMALL_BYTES:
+            _skip(data)
+        # A length beyond the end of ``data`` is refused before it is allocated: that is the unpacker's default.
+        value = msgpack.unpackb(data, use_list=False, max_map_len=0, max_ext_len=0)
+        is_canonical = encode_value(value) == data
+    except (ValueError, TypeError, msgpack.UnpackException) as error:
+        raise ValueError(str(error) or type(error).__name__) from None
+    if not is_canonical:
+        raise ValueError("a shorter form exists")
+    return value
+
+
+def has_shape(value: Any, shape: Shape) -> bool:
+    """Whether a decoded value has a shape made of "number", "bytes", "record" and "list" (schema/fields.py)."""
+    match shape:
+        case ("number", least, most):
+            return type(value) is int and bool(least <= value <= most)
+        case ("bytes", least, most):
+            return type(value) is bytes and bool(least <= len(value) <= most)
+        case ("record", *fields):
+            return type(value) is tuple and len(value) == len(fields) and all(map(has_shape, value, fields))
+        case ("list", least, most, ascending, item):
+            return (
+                type(value) is tuple
+                and least <= len(value) <= most
+                and all(has_shape(one, item) for one in value)
+                and (not ascending or all(one < other for one, other in pairwise(map(_first, value))))
+            )
+    raise ValueError(f"shape {shape[0]!r} is not supported")
+
+
+def _first(value: Any) -> Any:
+    """The key by which a list ascends: the item itself, or its first field."""
+    while type(value) is tuple:
+        value = value[0]
+    return value
+
+
+def _skip(data: bytes | memoryview) -> None:
+    """Walk to the end of a value without making anything; an error of msgpack's where it has no end.
+
+    The unpacker makes room for a whole array when it sees its head, and nests a thousand of them: each may claim as
+    many items as ``data`` have bytes, and all their rooms stand at once. In a value that has an end each item has a
+    byte of its own. What is small cannot do harm, and does not pay for the walk.
+    """
+    unpacker = msgpack.Unpacker(None, max_buffer_size=len(data), read_size=len(data))
+    unpacker.feed(data)
+    unpacker.skip()
+
+
+def _check(value: Any, depth: int) -> None:
+    kind = type(value)
+    if kind is tuple or kind is list:
+        if depth == MAX_DEPTH:
+            raise ValueError(f"nested deeper than {MAX_DEPTH}")
+        for item in value:
+            # Most items are plain or small numbers: no call for those.
+            inner = type(item)
+            if inner not in _PLAIN and (inner is not int or not 0 <= item <= UINT64_MAX):
+                _check(item, depth + 1)
+    elif kind is int:
+        if not 0 <= value <= UINT64_MAX:
+            raise ValueError("an integer is outside 0 .. 2^64 - 1")
+    elif kind not in _PLAIN:
+        raise TypeError(f"{kind.__name__} is not an allowed type")
