@@ -5,7 +5,7 @@ One task does all the work of a wake-up in one step, a *turn*:
 1. It reads every ready socket (``transport/poller.py``) and steps the peer through the frames, until nothing more has
    arrived. A node that had to wait for a processor therefore handles more in each turn.
 2. The peer looks around, once for all of them (``Peer.look_around``). Small ``Compute`` jobs run inline, and their
-   results are stepped in the same turn.
+   results are stepped in the same turn. Large ones start in threads (``workers.py``) when the turn ends.
 3. The records of the turn are committed as one group, if one of the node's own votes is among them. Other records wait
    for the next vote, or for 50 ms, and no send waits for them.
 4. Each session is written once: before the commit if none of its frames waits for it, otherwise after it.
@@ -19,9 +19,9 @@ gather in the next group. What a send waits for:
 
 So no vote leaves before it is durable with all that came before it, and under load a commit carries many steps.
 
-Pre-trade checks are answered as soon as they are read, ahead of the other frames, and their
-answers overtake waiting sends (``Send.overtakes``). While they are being asked, all commits go to the thread, and the
-sockets are also read between the steps of a turn.
+Pre-trade checks are answered as soon as they are read, ahead of the other frames, and their answers overtake waiting
+sends (``Send.overtakes``). While they are being asked, all commits go to the thread, and the sockets are also read
+between the steps of a turn.
 
 No socket is read while more than 8 MiB of frames wait to be stepped, and no frame is stepped while more than 64 MiB of
 records wait to be stored: a slow disk slows the peers down, it does not fill the memory.
@@ -36,7 +36,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from math import inf
 from time import perf_counter, thread_time
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import trio
 
@@ -65,6 +65,7 @@ from p2pledger.primitives.chain.records import LAZY_MS, Record, must_be_durable
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.server.clock import Clock
 from p2pledger.server.disk import Disk
+from p2pledger.server.workers import Workers
 
 __all__ = ["Driver", "Steps"]
 
@@ -200,7 +201,9 @@ class Driver:
         self._waiting = _Group()
         self._running: _Group | None = None
         """The group that the disk's thread is committing."""
-        self._workers = trio.CapacityLimiter(workers)
+        self._max_workers = workers
+        self._large_jobs: list[Compute] = []
+        """They start at the end of the turn, with which they would compete for the GIL."""
         self._halt: Halt | None = None
         self._is_stopping = False
         self.steps = 0
@@ -249,14 +252,18 @@ class Driver:
         given = self._given_poller
         with closing(Poller()) if given is None else nullcontext(given) as self._poller, Disk() as self._disk:
             self._wake = self._poller.wake
+            self._workers = Workers(self._max_workers, self._poller.wake)
             try:
-                async with trio.open_nursery() as self._nursery:
+                async with trio.open_nursery():  # It wraps errors in the group that callers expect.
                     await self._drive()
-                    self._nursery.cancel_scope.cancel()
             finally:
                 self._wake = _do_nothing  # The poller's descriptors are about to be closed.
-                with trio.CancelScope(shield=True):  # A commit is never abandoned.
+                self._workers.cancel()
+                with trio.CancelScope(shield=True):  # Neither a commit nor a job is abandoned.
                     await self._wait_for_thread()
+                    while self._workers.is_busy:
+                        await self._poller.wait_for_wake()
+                self._workers.close()
         if self._halt is not None:
             raise NodeStopped(self._halt.sentence, code=self._halt.code)
 
@@ -322,7 +329,7 @@ class Driver:
             has_time = self._step_inbox(self._clock.now_ms())
 
     def _read(self) -> bool:
-        """Read the ready sockets if the inbox has room, answer checks, and accept a finished commit.
+        """Read the ready sockets if the inbox has room, answer checks, and accept the work of threads.
 
         False if no socket was ready.
         """
@@ -331,6 +338,8 @@ class Driver:
             self._answer_checks()
         if self._disk.thread.is_done:
             self._finish_commit()
+        while self._workers.ended:
+            self._put([self._workers.collect()])
         self._next_read_s = perf_counter() + _READ_EVERY_S if self._expects_checks else inf
         return was_ready
 
@@ -377,10 +386,12 @@ class Driver:
         return elapsed_s >= _TURN_S and (elapsed_s >= _MAX_TURN_S or thread_time() - self._began_cpu_s >= _TURN_S)
 
     def _end_turn(self, now_s: float) -> None:
-        """Write the sessions, commit if that is due, and let waiting tasks deliver."""
+        """Write the sessions, start large jobs, commit if that is due, and let waiting tasks deliver."""
         waiting, running = self._waiting, self._running
         if self._unwritten:
             self._write(running.sessions if running is not None and running.is_urgent else waiting.sessions)
+        while self._large_jobs:
+            self._workers.start(self._large_jobs.pop(0))
         if waiting.records:
             waiting.due_s = min(waiting.due_s, now_s + _LAZY_S)
             if running is None and (waiting.is_urgent or waiting.size_bytes >= _HURRY_BYTES or now_s >= waiting.due_s):
@@ -499,9 +510,4 @@ class Driver:
         if job.cost_us < _INLINE_US:
             self._put([Computed(job.job, job.run())])
         else:
-            self._nursery.start_soon(self._work, job)
-
-    async def _work(self, job: Compute) -> None:
-        result: Any = await trio.to_thread.run_sync(job.run, limiter=self._workers)
-        self._put([Computed(job.job, result)])
-        self._wake()
+            self._large_jobs.append(job)

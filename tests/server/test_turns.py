@@ -247,3 +247,22 @@ async def test_a_check_that_arrives_during_a_turn_is_answered_between_its_steps(
             client.send(payload)
         await until(lambda: len(node.events(Received)) == 4)
         assert [event.payload for event in node.events(Received)] == [CHECK, b"slow", CHECK, b"next"]
+
+
+# --- large jobs -----------------------------------------------------------------------------------------------------
+
+
+async def test_two_jobs_run_at_a_time_and_a_stop_waits_for_them_and_skips_the_rest():
+    gate, begun, ended = threading.Event(), [], []
+
+    def run():
+        begun.append(None)
+        ended.append(gate.wait(30))
+
+    async with driving({b"blocks": [Compute(job, run, 50_000) for job in range(5)]}, Disk()) as bench:
+        await bench.tell(b"blocks")
+        await until(lambda: len(begun) == 2)
+        bench.driver.stop()
+        await wait_all_tasks_blocked()
+        gate.set()
+    assert ended == [True, True]
