@@ -36,7 +36,7 @@ from p2pledger.bench.stages import Breakdown, RecordingSession, Submissions, fin
 from p2pledger.bench.venue import VENUE
 from p2pledger.bench.workloads import BROKERS, CREDIT, NETTING, THOUSAND_LEG, workload
 from p2pledger.cluster.consortium import BANK, node_directory, validator_names
-from p2pledger.cluster.development import block_ms, development_parameters
+from p2pledger.cluster.development import development_parameters, finality_s, lasting, with_overrides
 from p2pledger.cluster.directory import usage_of
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
@@ -133,7 +133,9 @@ class Plan:
 
     def cluster_parameters(self) -> Parameters:
         in_genesis = {name: value for name, value in self.parameters.items() if name not in VOTED_ONLY}
-        return development_parameters("consortium", self.engine, self.validators).overridden(in_genesis)
+        defaults = development_parameters("consortium", self.engine, self.validators)
+        parameters = with_overrides(self.engine, defaults, in_genesis)
+        return parameters if "replay_window" in self.parameters else lasting(self.engine, parameters, self.seconds)
 
 
 @dataclass(frozen=True, slots=True)
@@ -328,11 +330,7 @@ async def _run_on(
 
 
 def _final_s(plan: Plan) -> float:
-    """How long it may take until a block is final, by its engine's own clock; 0 where a quorum decides at once."""
-    if plan.engine == "simplex":
-        return 0.0
-    parameters = plan.cluster_parameters()
-    return parameters.finality_depth * block_ms(plan.engine, parameters) / 1000
+    return finality_s(plan.engine, plan.cluster_parameters())
 
 
 def _enter(books: Books, order: Order, code: int) -> None:

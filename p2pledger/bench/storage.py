@@ -25,6 +25,7 @@ from p2pledger.bench.results import Results
 from p2pledger.bench.runner import fresh_run
 from p2pledger.bench.workloads import BROKERS, workload
 from p2pledger.cluster.consortium import BANK, node_directory, validator_names
+from p2pledger.cluster.development import with_overrides
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.light.client import LightClient
@@ -62,7 +63,7 @@ class StoragePlan:
         validator_names(self.validators)
         require_memory("--trades", self.trades * 500)
         workload(self.workload, 1, self.seed, money_register=BANK)
-        Parameters().overridden(self.parameters)
+        with_overrides(self.engine, Parameters(), self.parameters)
         if self.engine not in RESTING:
             raise InvalidInput(
                 f"under {self.engine} the chain grows on when nothing is left to do, so there is no size to weigh",

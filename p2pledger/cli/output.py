@@ -67,7 +67,7 @@ _CODES = {
 
 
 _UNBOUNDED = frozenset({"seed", "timeout", "wait", "max_fee", "amount"})
-"""Arguments that may be huge: a seed is hashed, ``inf`` waits without a limit, and amounts have their own limit."""
+"""Arguments that may be huge: a seed is hashed, ``inf`` waits without a limit, and money has its own limit."""
 _DISK_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EROFS)
 
 _NEXT = {

@@ -18,7 +18,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from p2pledger.cluster.development import chosen, development_parameters, measured_difficulty, money_of, stakes_of
+from p2pledger.cluster.development import (
+    chosen,
+    development_parameters,
+    measured_difficulty,
+    money_of,
+    stakes_of,
+    with_overrides,
+)
 from p2pledger.cluster.directory import is_institution
 from p2pledger.cluster.keyfiles import KeyFile, development_keypair
 from p2pledger.primitives.chain.activation import NEWEST_RULES
@@ -135,7 +142,7 @@ class Consortium:
                 Register(BANK, BANK, "Cash accounts"),
                 *(Register(plan.register, plan.name, f"Register of {plan.name}") for plan in members if plan.register),
             ),
-            parameters=parameters.overridden(overrides) if overrides else parameters,
+            parameters=with_overrides(engine, parameters, overrides) if overrides else parameters,
             profile=profile,
             engine=engine,
             money=money_of(profile, engine, list(plans), node_keys),

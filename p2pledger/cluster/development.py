@@ -19,13 +19,14 @@ import os
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from math import ceil
 from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
 from p2pledger.primitives.chain.parameters import NEW_BLOCK_INTERVAL_MS, Parameters
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, account_of_key
 
@@ -58,6 +59,10 @@ _MEMBER_STAKE: Final = 100_000
 _LEAST_FEE: Final = 1
 _BLOCK_REWARD: Final = 1_000
 _MEASURED_HASHES: Final = 1 << 19
+_MIN_TO_TRADE: Final = {"replay_window": 20, "max_operations": 3, "max_signatures": 2, "max_transaction_bytes": 640}
+"""Below these, the opening of the ledger or an ordinary trade is refused."""
+_MAX_FINALITY_S: Final = 86_400
+_SETTLING_S: Final = 10.0
 
 
 def chosen(profile: str, engine: str) -> tuple[str, str]:
@@ -103,6 +108,36 @@ def development_parameters(
 def block_ms(engine: str, parameters: Parameters) -> int:
     """The usual time between two blocks of an engine that waits between blocks."""
     return parameters.slot_ms * (SLOTS_PER_BLOCK if engine == "pos" else 1)
+
+
+def finality_s(engine: str, parameters: Parameters) -> float:
+    """How long a block may take to become final by its engine's clock, however fast the machine is."""
+    if engine == "simplex":
+        return parameters.block_interval_ms / 1000
+    return parameters.finality_depth * block_ms(engine, parameters) / 1000
+
+
+def with_overrides(engine: str, parameters: Parameters, overrides: Mapping[str, int]) -> Parameters:
+    """Apply a user's overrides. Raise as ``Parameters.overridden``, and if the local network could settle no trade."""
+    changed = parameters.overridden(overrides)
+    minimums = {name: least for name, least in _MIN_TO_TRADE.items() if name in overrides}
+    for name, least in (minimums | {"lane_bytes": changed.max_batch_bytes}).items():
+        if getattr(changed, name) < least:
+            raise BadConfiguration(f"parameter {name} must be at least {least:,}", why="no trade would settle")
+    names = "block_interval_ms" if engine == "simplex" else "slot_ms and finality_depth"
+    if finality_s(engine, changed) > _MAX_FINALITY_S:
+        raise BadConfiguration("a block would take more than a day to become final", hint=f"Lower {names}")
+    if engine == "pow" and overrides.get("initial_difficulty", 0) > measured_difficulty(1000 * _MAX_FINALITY_S):
+        raise BadConfiguration("this machine would mine a block for more than a day", hint="Lower initial_difficulty")
+    return changed
+
+
+def lasting(engine: str, parameters: Parameters, seconds: float) -> Parameters:
+    """Widen the replay window where trades that are signed before a run of ``seconds`` would expire within it."""
+    min_block_ms = parameters.block_interval_ms if engine == "simplex" else block_ms(engine, parameters) / 2
+    # Trades are signed for nine tenths of the window.
+    heights = ceil((seconds + _SETTLING_S) * 1000 / min_block_ms / 0.9)
+    return replace(parameters, replay_window=max(parameters.replay_window, heights))
 
 
 def money_of(profile: str, engine: str, members: Sequence[str], node_keys: Mapping[str, Keypair]) -> tuple[Money, ...]:

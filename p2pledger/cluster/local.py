@@ -19,6 +19,7 @@ from p2pledger.api.client import CannotConnect, Client, ConnectionLost, Place
 from p2pledger.api.ledger import Ledger
 from p2pledger.cluster.checkpoints import Worlds
 from p2pledger.cluster.consortium import BROKERS, Consortium, MemberPlan
+from p2pledger.cluster.development import finality_s
 from p2pledger.cluster.directory import ClusterState, NodeState, is_cluster, refuse_foreign, trouble_of
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.node import Node
@@ -240,7 +241,8 @@ class Cluster:
                 if node.is_running:
                     nursery.start_soon(watch, node)
             try:
-                await self.open_ledger(sample_assets(), sample_holdings(self.consortium))
+                timeout_s = 60.0 + 3 * finality_s(self.genesis.engine, self.genesis.parameters)
+                await self.open_ledger(sample_assets(), sample_holdings(self.consortium), timeout_s=timeout_s)
             except P2PLedgerError as error:
                 failure = error
                 if isinstance(error, ConnectionLost):

@@ -25,7 +25,15 @@ import trio
 from p2pledger import core
 from p2pledger.api.client import Client
 from p2pledger.cluster.consortium import BANK, Consortium
-from p2pledger.cluster.development import block_ms, chosen, development_parameters, measured_difficulty
+from p2pledger.cluster.development import (
+    block_ms,
+    chosen,
+    development_parameters,
+    finality_s,
+    lasting,
+    measured_difficulty,
+    with_overrides,
+)
 from p2pledger.cluster.directory import usage_of
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed, NodeStats
@@ -50,6 +58,7 @@ __all__ = ["Settings", "run_demo"]
 
 _BROKERS: Final = 16
 """Brokers that trade."""
+_MAX_SECONDS: Final = 1e6
 _PATIENCE_S: Final = 30.0
 """Time after which a client gives a trade up."""
 _AGREE_WITHIN_S: Final = 60.0
@@ -123,7 +132,10 @@ class Settings:
         if self.partition and engine in ("pow", "pos"):
             blocks = ceil(self.cut_s * 1_000 / block_ms(engine, parameters))
             parameters = replace(parameters, finality_depth=max(parameters.finality_depth, 4 * blocks))
-        return parameters
+        # A tape is played to its limit, however long that takes.
+        seconds = self.limit / self.rate_per_s if self.tape is not None and self.limit else self.window_s
+        paced = lasting(engine, with_overrides(engine, parameters, self.overrides), min(seconds, _MAX_SECONDS))
+        return replace(parameters, replay_window=paced.replay_window)
 
 
 def source_of(settings: Settings, brokers: tuple[str, ...]) -> TradeSource:
@@ -210,8 +222,10 @@ class _Run:
     def _finality_s(self) -> float:
         """What finality may take beyond what a busy machine costs anyway: blocks come late, and a cut holds all up."""
         genesis, settings = self.cluster.genesis, self.settings
-        blocks = {"simplex": 0, "pow": genesis.parameters.finality_depth, "pos": genesis.parameters.finality_depth}
+        blocks = {"pow": genesis.parameters.finality_depth, "pos": genesis.parameters.finality_depth}
         waiting_s = 3 * blocks.get(self.engine, 10) * block_ms(self.engine, genesis.parameters) / 1_000
+        if self.engine == "simplex":
+            waiting_s = 3 * finality_s(self.engine, genesis.parameters)
         return waiting_s + (2 * settings.cut_s if settings.partition else 0.0)
 
     def _signed(self, trades: Iterator[Trade]) -> Iterator[Order]:
@@ -447,17 +461,18 @@ class _Run:
             caught_up = self.killed and self.restarted.is_set() and roots_equal
             checks.append(Check(f"{self.victim} was killed, came back and caught up", caught_up))
         ordered = sorted(result.latencies_s)
-        spent_s = max(result.window_s, result.last_final_s)
+        window_s = result.window_s or 1 / self.settings.rate_per_s  # A single trade spans no time.
+        spent_s = max(window_s, result.last_final_s)
         return Report(
             seed=settings.seed,
             validators=settings.validators,
-            seconds=round(result.window_s, 3),
+            seconds=round(window_s, 3),
             submitted=result.submitted,
             committed=result.committed,
             rejected=result.rejected,
             timed_out=result.timed_out,
             unfinished=result.unfinished,
-            offered_per_s=round(result.submitted / result.window_s, 2),
+            offered_per_s=round(result.submitted / window_s, 2),
             committed_per_s=round(result.committed / spent_s, 2),
             finality_ms=FinalityMs(
                 p50=round(1000 * percentile(ordered, 0.50), 2),

@@ -11,7 +11,7 @@ import typer
 from p2pledger.cli.app import app
 from tests.test_reference_pages import commands_of
 
-UNBOUNDED = {"seed", "timeout", "wait", "max_fee"}
+UNBOUNDED = {"seed", "timeout", "wait"}
 """Any large value works: ``--timeout inf`` waits without a limit."""
 SIGNED = {"seed", "skew_ms"}
 ROOT = typer.main.get_command(app)

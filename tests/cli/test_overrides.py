@@ -5,7 +5,9 @@ from pathlib import Path
 import pytest
 
 from p2pledger.bench.results import Results
+from p2pledger.bench.settlement_run import Plan
 from p2pledger.cluster.consortium import load_genesis
+from p2pledger.demo.run import Settings
 from tests.cli.commands import Command
 
 
@@ -17,6 +19,8 @@ from tests.cli.commands import Command
     [
         ("batch_delay=5", 2, "Did you mean batch_delay_ms?"),
         ("batch_delay_ms", 2, "is not NAME=NUMBER"),
+        ("lane_bytes=1", 3, "lane_bytes must be at least"),
+        ("replay_window=1", 3, "replay_window must be at least"),
         ("batch_delay_ms=0", 3, "batch_delay_ms must be a positive integer"),
     ],
 )
@@ -49,6 +53,27 @@ def test_what_cannot_run_is_refused_before_it_starts(p2pledger: Command, tmp_pat
     assert message in done.talk
 
 
+@pytest.mark.parametrize(
+    ("engine", "name"), [("simplex", "block_interval_ms"), ("poa", "slot_ms"), ("pow", "initial_difficulty")]
+)
+def test_a_network_that_would_take_days_is_refused(p2pledger: Command, engine, name):
+    done = p2pledger("demo", "--engine", engine, "--set", f"{name}={2**63 - 1}")
+    assert done.code == 3
+    assert "more than a day" in done.talk
+    assert name in done.talk
+
+
+def test_trades_that_are_signed_ahead_outlast_a_long_run():
+    fast = {"block_interval_ms": 2}
+    for parameters in (
+        Plan(seconds=600, parameters=fast).cluster_parameters(),
+        Settings(seconds=600, overrides=fast).parameters(),
+    ):
+        assert parameters.replay_window * 9 // 10 > 600 * 500
+    assert Plan(parameters={"block_interval_ms": 20}).cluster_parameters().replay_window == 10_000
+    assert Plan(seconds=600, parameters={"replay_window": 500}).cluster_parameters().replay_window == 500
+
+
 @pytest.mark.slow
 def test_a_cluster_is_founded_with_its_settings_and_keeps_them(p2pledger_process: Command, tmp_path: Path):
     up = ("cluster", "up", "-n", 1, "--no-explorer", "-d", tmp_path / "cluster", "--detach", "--set")
@@ -64,8 +89,8 @@ def test_a_cluster_is_founded_with_its_settings_and_keeps_them(p2pledger_process
 
 @pytest.mark.slow
 def test_the_demonstration_runs_with_its_settings(p2pledger: Command, tmp_path: Path):
-    options = "-n", 1, "--seconds", 0.1, "--rate", 50, "--set", "block_interval_ms=40", "--json"
-    assert p2pledger("demo", *options, "-d", tmp_path / "cluster").values["committed"] == 5
+    options = "-n", 1, "--seconds", 0.1, "--rate", 0.1, "--set", "block_interval_ms=40", "--json"
+    assert p2pledger("demo", *options, "-d", tmp_path / "cluster").values["committed"] == 1
     assert load_genesis(tmp_path / "cluster").parameters.block_interval_ms == 40
 
 

@@ -17,6 +17,8 @@ __all__ = ["DEFAULT_SIZES", "FOUR_REGIONS", "Settings", "interval_parameters", "
 
 DEFAULT_SIZES: Final = (16_384, 40_000, 100_000, 250_000, 640_000, 1_640_000)
 """Sizes of blocks over two decades."""
+_MIN_BATCH_BYTES: Final = 800
+"""A batch must hold any one trade."""
 FOUR_REGIONS: Final = """\
 [network]
 jitter_ms = 2
@@ -79,7 +81,7 @@ def interval_parameters(engine: str, interval_ms: int) -> dict[str, int]:
 
 def sized(plan: Plan, size_bytes: int, **parameters: int) -> Plan:
     """The plan with blocks of this capacity: every maker's batches find room in it."""
-    batch_bytes = min(262_144, size_bytes // max(2, plan.validators))
+    batch_bytes = min(262_144, max(_MIN_BATCH_BYTES, size_bytes // max(2, plan.validators)))
     room = {
         "block_bytes": size_bytes,
         "max_batch_bytes": batch_bytes,

@@ -30,7 +30,13 @@ SimulateOption = Annotated[
 ]
 MaxFeeOption = Annotated[
     int | None,
-    typer.Option("--max-fee", min=0, help="The most native money to pay; the network's fee if not given.", metavar="N"),
+    typer.Option(
+        "--max-fee",
+        min=0,
+        max=2**64 - 1,
+        help="The most native money to pay; the network's fee if not given.",
+        metavar="N",
+    ),
 ]
 TimeoutOption = Annotated[float, typer.Option("--timeout", min=0.1, help="Seconds to wait until it is final.")]
 
