@@ -314,10 +314,14 @@ def _ids(ids: Iterable[bytes]) -> set[bytes]:
 
 def groups_of(transactions: Sequence[bytes]) -> list[tuple[bytes, ...]]:
     """In their order, each group small enough for one message. InvalidInput for one that never fits."""
+    given = tuple(transactions)
+    is_one_group = len(given) <= MAX_SUBMITTED and set(map(type, given)) == {bytes}
+    if is_one_group and sum(map(len, given)) + 5 * len(given) <= _SUBMIT_BYTES:
+        return [given]
     groups: list[tuple[bytes, ...]] = []
     group: list[bytes] = []
     size_bytes = 0
-    for transaction in transactions:
+    for transaction in given:
         if type(transaction) is not bytes:
             hint = "Give a list of what Transaction.sign returns"
             raise InvalidInput(f"{repr(transaction)[:60]} is no signed transaction", hint=hint, code="bad_field")

@@ -18,13 +18,14 @@ a transaction is executed once, whatever the number of copies, and every session
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections import Counter, deque
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from enum import IntEnum
 from heapq import heappop, heappush
+from struct import iter_unpack
 from typing import Final, Protocol, overload
 
 import trio
@@ -56,7 +57,12 @@ class State(IntEnum):
     GIVEN_UP = 4
 
 
-_ENDED: Final = (State.COMMITTED, State.REJECTED)
+# Plain integers and sets, for the loops over single orders: looking up an enum's member costs more than the rest.
+_SENT, _COMMITTED, _REJECTED, _GIVEN_UP = map(int, (State.SENT, State.COMMITTED, State.REJECTED, State.GIVEN_UP))
+_ENDED: Final = frozenset({_COMMITTED, _REJECTED})
+_LATER: Final = frozenset(map(int, (Reason.BUSY, Reason.NOT_READY)))
+_ON_ITS_WAY: Final = frozenset(map(int, (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)))
+"""Answers after which the node will tell this session the outcome."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,27 +147,23 @@ def percentile(ordered: Sequence[float], share: float) -> float:
 
 
 class _Gateway:
-    """One client: its home node, what it has to send, and what it has sent."""
+    """One client: its home node, and what it was given to send."""
 
     def __init__(self, index: int, home: int) -> None:
         self.index = index
         self.node = home
-        self.outbox: deque[int] = deque()
-        self.retries: list[tuple[float, int]] = []
+        self.retries: list[tuple[float, list[int]]] = []
         self.given: list[range] = []
         """All numbers that it was ever given to send."""
-        self.wake = trio.Event()
+        self.send: Callable[[Sequence[int]], None] | None = None
+        """None while there is no session. The next session begins with everything given that has not ended."""
         self.is_refused = trio.Event()
         """There is something to send again."""
 
     def give(self, numbers: range) -> None:
         self.given.append(numbers)
-        self.outbox.extend(numbers)
-        self.wake.set()
-
-    def put(self, number: int) -> None:
-        self.outbox.append(number)
-        self.wake.set()
+        if self.send is not None:
+            self.send(numbers)
 
 
 class Load:
@@ -261,9 +263,9 @@ class Load:
             await trio.sleep(0.002 if ahead > 1_000 else 0)
 
     async def _send_what_is_due(self) -> None:
-        slot = 0
+        slot, slot_ends_s = 0, self.started_s
         while self.sent < self.count:
-            await self._sleep_until(self.due_s(self.sent))
+            await self._sleep_until(max(slot_ends_s, self.due_s(self.sent)))
             while self.sent >= len(self.orders):
                 await trio.lowlevel.checkpoint()
             now = trio.current_time()
@@ -271,12 +273,11 @@ class Load:
             # The first of them is due: that is what was waited for, whatever rounding says.
             end = bisect_right(self.moments, now - self.started_s, self.sent + 1, len(self.orders))
             due = range(self.sent, end)
-            self.states[due.start : due.stop] = bytes((State.SENT,)) * len(due)
+            self.states[due.start : due.stop] = bytes((_SENT,)) * len(due)
             # A slot's trades go through one gateway, the next slot's through the next.
             self.gateways[slot % len(self.gateways)].give(due)
             self.sent = due.stop
-            slot += 1
-            await self._sleep_until(now + self.slot_s)
+            slot, slot_ends_s = slot + 1, now + self.slot_s
 
     async def _give_up(self) -> None:
         """Clients stop waiting; the connection stays, so a late outcome is still heard."""
@@ -284,57 +285,44 @@ class Load:
         while True:
             await trio.sleep(0.25)
             now = trio.current_time()
-            while oldest < self.sent and now - self.due_s(oldest) > self._patience_s:
-                if self.states[oldest] == State.SENT:
-                    self.states[oldest] = State.GIVEN_UP
-                    self._one_less()
-                oldest += 1
+            end = bisect_left(self.moments, now - self.started_s - self._patience_s, oldest, self.sent)
+            overdue = self.states[oldest:end]
+            self.states[oldest:end] = overdue.replace(bytes((_SENT,)), bytes((_GIVEN_UP,)))
+            self._count_ended(overdue.count(_SENT))
+            oldest = end
 
-    def _one_less(self) -> None:
-        self.pending -= 1
-        if self.pending == 0:
+    def _count_ended(self, count: int) -> None:
+        self.pending -= count
+        if count and self.pending == 0:
             self.all_ended.set()
 
     # --- outcomes ---------------------------------------------------------------------------------------------------
 
     def seen_final(self, outcome: Outcome) -> None:
         """A client has seen that a trade is final. Seeing it again changes nothing."""
-        number = self.number_of.get(outcome.id)
-        if number is not None:
-            self._ended(number, outcome.code, outcome.height, trio.current_time())
+        self._seen((outcome.id,), (outcome.code,), outcome.height)
 
     def _seen_all(self, outcomes: Outcomes) -> None:
         """The same for many at once."""
-        now, ids, codes = trio.current_time(), outcomes.ids, outcomes.codes
-        all_good = not any(codes)
-        for at in range(len(outcomes)):
-            number = self.number_of.get(ids[32 * at : 32 * at + 32])
-            if number is not None:
-                code = 0 if all_good else int.from_bytes(codes[4 * at : 4 * at + 2], "big")
-                self._ended(number, code, outcomes.height, now)
+        ids = [identifier for (identifier,) in iter_unpack("32s", outcomes.ids)]
+        self._seen(ids, [code for code, _ in iter_unpack(">HH", outcomes.codes)], outcomes.height)
 
-    def _ended(self, number: int, code: int, height: int, now: float) -> None:
-        before = self.states[number]
-        if before in _ENDED:
-            return
-        self.codes[number], self.heights[number] = code, height
-        if code == 0:
-            self.states[number] = State.COMMITTED
-            self.latencies_s[number] = now - self.started_s - self.moments[number]
-        else:
-            self.states[number] = State.REJECTED
-        self.last_final_s = now
-        self.on_final(self.orders[number], code)
-        if before != State.GIVEN_UP:
-            self._one_less()
-
-    def _refused(self, number: int, code: int) -> None:
-        """A node refused it at the edge, for a reason that no retry can cure."""
-        if self.states[number] in (State.SENT, State.GIVEN_UP):
-            late = self.states[number] == State.GIVEN_UP
-            self.states[number], self.codes[number] = State.REJECTED, code
-            if not late:
-                self._one_less()
+    def _seen(self, ids: Iterable[bytes], codes: Iterable[int], height: int) -> None:
+        now, states, awaited = trio.current_time(), self.states, 0
+        elapsed_s = now - self.started_s
+        for number, code in zip(map(self.number_of.get, ids), codes, strict=True):
+            if number is None or (before := states[number]) in _ENDED:
+                continue
+            self.codes[number], self.heights[number] = code, height
+            if code == 0:
+                states[number] = _COMMITTED
+                self.latencies_s[number] = elapsed_s - self.moments[number]
+            else:
+                states[number] = _REJECTED
+            self.last_final_s = now
+            self.on_final(self.orders[number], code)
+            awaited += before != _GIVEN_UP
+        self._count_ended(awaited)
 
     # --- gateways ---------------------------------------------------------------------------------------------------
 
@@ -348,55 +336,62 @@ class Load:
                     if first:
                         first = False
                         task_status.started()
-                    async with trio.open_nursery() as nursery:
-                        nursery.start_soon(self._send, gateway, session)
-                        nursery.start_soon(self._retry, gateway)
-                        nursery.start_soon(self._listen, session)
+                    await self._converse(gateway, session)
             except* (P2PLedgerError, OSError, trio.BrokenResourceError, trio.ClosedResourceError):
                 gateway.node = (gateway.node + 1) % self._nodes
-                # What was sent there may or may not have reached the others: it is sent again.
-                gateway.retries.clear()
-                gateway.outbox = deque(
-                    number for given in gateway.given for number in given if self.states[number] not in _ENDED
-                )
             await trio.sleep(_RECONNECT_S)
 
-    async def _send(self, gateway: _Gateway, session: Session) -> None:
+    async def _converse(self, gateway: _Gateway, session: Session) -> None:
+        """Send and listen until the session is lost."""
         async with trio.open_nursery() as nursery:
-            while True:
-                if not gateway.outbox:
-                    gateway.wake = trio.Event()
-                    await gateway.wake.wait()
-                numbers: list[int] = []
-                while gateway.outbox and len(numbers) < _MOST_AT_ONCE:
-                    number = gateway.outbox.popleft()
-                    if self.states[number] not in _ENDED:
-                        numbers.append(number)
-                if numbers:
-                    # Not awaited: the next group does not wait for the answer to this one.
-                    nursery.start_soon(self._submit, gateway, session, numbers)
-                await trio.lowlevel.checkpoint()
+            # Not awaited: the next group does not wait for the answer to this one.
+            gateway.send = lambda numbers: nursery.start_soon(self._submit, gateway, session, nursery, numbers)
+            try:
+                # What was sent to another node may or may not have reached the others: it is sent again.
+                gateway.retries.clear()
+                gateway.send([number for given in gateway.given for number in given])
+                nursery.start_soon(self._retry, gateway)
+                await self._listen(session)
+            finally:
+                gateway.send = None
 
-    async def _submit(self, gateway: _Gateway, session: Session, numbers: Sequence[int]) -> None:
-        codes, retry_after_ms = await session.submit([self.orders[number].data for number in numbers])
-        if not any(codes):
-            return
-        again_s = trio.current_time() + max(retry_after_ms, 5) / 1000
+    async def _submit(self, gateway: _Gateway, session: Session, nursery: trio.Nursery, given: Sequence[int]) -> None:
+        """Submit the orders that have not ended, in their order."""
+        states, orders = self.states, self.orders
+        numbers = [number for number in given if states[number] not in _ENDED]
+        if len(numbers) > _MOST_AT_ONCE:
+            for at in range(0, len(numbers), _MOST_AT_ONCE):
+                nursery.start_soon(self._submit, gateway, session, nursery, numbers[at : at + _MOST_AT_ONCE])
+                await trio.lowlevel.checkpoint()
+        elif numbers:
+            codes, retry_after_ms = await session.submit([orders[number].data for number in numbers])
+            if any(codes):
+                self._refused(gateway, numbers, codes, retry_after_ms)
+
+    def _refused(self, gateway: _Gateway, numbers: Sequence[int], codes: Sequence[int], retry_after_ms: int) -> None:
+        """A node did not take all of a submission. Each refused order is sent again later, or ends as rejected."""
+        states, again, awaited = self.states, [], 0
         for number, code in zip(numbers, codes, strict=True):
-            if code in (Reason.BUSY, Reason.NOT_READY) and self._tries_again:
-                heappush(gateway.retries, (again_s, number))
-                gateway.is_refused.set()
-            elif code not in (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE):
-                self._refused(number, code)
-            # Otherwise it is on its way, or on the ledger already: the node will tell this session its outcome.
+            if self._tries_again and code in _LATER:
+                again.append(number)
+            elif code not in _ON_ITS_WAY and (before := states[number]) not in _ENDED:
+                states[number], self.codes[number] = _REJECTED, code
+                awaited += before != _GIVEN_UP
+        self._count_ended(awaited)
+        if again:
+            heappush(gateway.retries, (trio.current_time() + max(retry_after_ms, 5) / 1000, again))
+            gateway.is_refused.set()
 
     async def _retry(self, gateway: _Gateway) -> None:
         while True:
             await gateway.is_refused.wait()
             while gateway.retries:
                 await trio.sleep(_RETRY_STEP_S)
+                due: list[int] = []
                 while gateway.retries and gateway.retries[0][0] <= trio.current_time():
-                    gateway.put(heappop(gateway.retries)[1])
+                    due += heappop(gateway.retries)[1]
+                if due and gateway.send is not None:
+                    gateway.send(due)
             gateway.is_refused = trio.Event()
 
     async def _listen(self, session: Session) -> None:

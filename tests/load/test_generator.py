@@ -6,6 +6,7 @@ and what a client was told when its node went away is told again by the next.
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
+from math import inf
 
 import pytest
 import trio
@@ -119,6 +120,12 @@ async def test_every_trade_is_sent_when_it_is_due_and_counted_once(autojump_cloc
     # Never early; late by a slot at most.
     assert min(result.latencies_s) >= 0.2 - 1e-9
     assert max(result.latencies_s) < 0.22
+
+
+async def test_a_burst_is_sent_in_bounded_messages(autojump_clock: trio.testing.MockClock) -> None:
+    load, ledger = await play(lambda ledger, data: (0, 0.1), count=1_100, rate_per_s=inf)
+    assert [count for _, _, count in ledger.submissions] == [500, 500, 100]
+    assert load.result().committed == 1_100
 
 
 async def test_a_stall_is_counted_from_the_moment_a_trade_was_due(autojump_clock: trio.testing.MockClock) -> None:
