@@ -7,11 +7,12 @@ refused whole by everybody.
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import field
-from typing import Final, overload
+from itertools import accumulate
+from typing import Final, NamedTuple, overload
 
 from p2pledger import core
 from p2pledger.node.batches import Segment, limits_of
@@ -124,8 +125,7 @@ def check_transactions(
     return Checked(transactions, columns, rows, reasons)
 
 
-@dataclass(frozen=True, slots=True)
-class _Group:
+class _Group(NamedTuple):
     """Transactions that one client handed in together, and how many signatures each has."""
 
     client: int
@@ -183,13 +183,13 @@ class Mempool:
         is_full = False
         while self._queue and not is_full:
             group = self._queue.popleft()
-            if sum(map(len, group.transactions)) > room or sum(group.signatures) > signatures_left:
+            size_bytes, signatures = sum(map(len, group.transactions)), sum(group.signatures)
+            if size_bytes > room or signatures > signatures_left:
                 group, rest = _divided(group, room, signatures_left)
                 self._queue.appendleft(rest)
-                is_full = True
-            size_bytes = sum(map(len, group.transactions))
+                size_bytes, is_full = sum(map(len, group.transactions)), True
             room -= size_bytes
-            signatures_left -= sum(group.signatures)
+            signatures_left -= signatures
             self._left(group.client, len(group.transactions), size_bytes)
             start = len(transactions)
             transactions += group.transactions
@@ -210,11 +210,8 @@ class Mempool:
 
 def _divided(group: _Group, room: int, signatures_left: int) -> tuple[_Group, _Group]:
     """A group that is too large: what of it, from its first, is within these bytes and signatures, and the rest."""
-    at = 0
-    while len(group.transactions[at]) <= room and group.signatures[at] <= signatures_left:
-        room -= len(group.transactions[at])
-        signatures_left -= group.signatures[at]
-        at += 1
+    by_bytes = bisect_right(list(accumulate(map(len, group.transactions))), room)
+    at = min(by_bytes, bisect_right(list(accumulate(group.signatures)), signatures_left))
     return (
         _Group(group.client, group.transactions[:at], group.signatures[:at]),
         _Group(group.client, group.transactions[at:], group.signatures[at:]),
