@@ -124,6 +124,11 @@ class Family(Protocol):
         """When to send a batch off for the next block; None: whenever there is one."""
         ...
 
+    @property
+    def batch_slot(self) -> int:
+        """A number that changes when the node may send another batch, although its last one is not ordered yet."""
+        ...
+
     def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
         """When to build on this block, for which the engine has asked at ``asked_ms``."""
         ...

@@ -53,6 +53,7 @@ class Heaviest(Family):
     named_bytes = _MOST_OPEN_BYTES
     voted_view = None
     batch_wanted_ms = None
+    batch_slot = 0
 
     def __init__(self, home: Home, recovery: Recovery) -> None:
         self._home = home

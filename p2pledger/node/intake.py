@@ -101,6 +101,8 @@ class Intake:
         self.dropped = 0
         """Batches that were not kept because their maker's lane was full."""
         self._sequence = 0
+        self._slot = -1
+        """The family's ``batch_slot`` when the last own batch was made."""
         self._own_open: set[bytes] = set()
         """Own batches that are not final."""
         self._arrived: deque[_Arrived] = deque()
@@ -293,6 +295,7 @@ class Intake:
 
     def _make_batch(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> None:
         self._sequence += 1
+        self._slot = self._family.batch_slot
         epoch = self._family.validators.epoch
         columns = make_batch(
             transactions, self._network_id, self._parameters, self._home.keypair, epoch, self._sequence
@@ -309,6 +312,8 @@ class Intake:
         return wanted_ms is not None and self._out.now_ms < wanted_ms
 
     def _own_batch_waits(self) -> bool:
+        if self._slot != self._family.batch_slot:
+            return False
         return not self._own_open - self._early() <= self._chain.ordered(self._family.tip)
 
     def holds_unordered(self, entry: Entry) -> bool:

@@ -100,7 +100,14 @@ class Voting(Family):
     def batch_wanted_ms(self) -> int:
         """No leader builds the next block before the interval has passed."""
         begun_ms = min(self.tip.block.header.time_ms, self._tip_ms)
+        if (proposed := self.engine.proposed) is not None and (entry := self._chain.get(proposed.id)) is not None:
+            begun_ms = max(begun_ms, min(proposed.header.time_ms, entry.seen_ms))
         return begun_ms + self._interval_ms - min(_UNDER_WAY_MS, self._interval_ms // 2)
+
+    @property
+    def batch_slot(self) -> int:
+        """A new slot begins with each view and each proposal. Both wake the node anyway."""
+        return 2 * self.engine.view + (self.engine.proposed is not None)
 
     def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
         """Never longer than the interval: the parent's proposer may have a clock that is ahead."""
