@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from p2pledger.bench.predict.calibration import cold_factor, measure_costs
-from p2pledger.bench.predict.capacity import Capacity, UnitCosts, capacity_of, unit_costs
+from p2pledger.bench.predict.capacity import Capacity, UnitCosts, capacity_of, unit_costs, with_batch_cost
 from p2pledger.bench.predict.placement import in_regions, names_of, placed
 from p2pledger.bench.predict.prediction import CapacityCheck, ClusterCheck, Prediction, Report, predict
 from p2pledger.bench.predict.trial import Sample, Setup, Silent, Trial
@@ -89,6 +89,11 @@ UNITS = UnitCosts(5_000, 200, 50, batches_per_s=30, link_bytes=500, growth_s=0.0
 def test_the_probes_give_the_unit_costs():
     found = unit_costs(sample(5, 5), sample(280, 200), sample(3_500, 210))
     assert asdict(found) == pytest.approx(asdict(UNITS))
+
+
+def test_a_burst_at_full_size_corrects_the_time_per_batch():
+    found = with_batch_cost(replace(UNITS, batch_us=900), sample(100, 100), sample(1_200, 1_000))
+    assert (found.block_us, found.batch_us) == pytest.approx((5_000, 200), rel=0.01)
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,8 @@
 """The capacity model. Simulating every trade at full load on a hundred validators would take hours.
 
 Three short simulations of seven validators, on the same links, give a validator's time per block, per batch and per
-trade. The simulation at full size gives the latency, the block rate and the time per block at that size. At a rate R:
+trade. The simulation at full size gives the latency, the block rate and the time per block at that size. A short burst
+there corrects the time per batch, which falls when a turn handles the batches of many validators. At a rate R:
 
     batches/s   N x min(R / N, the batch rate of one busy validator), or more if batches are full
     load        R x time per trade + batches/s x time per batch
@@ -31,6 +32,7 @@ SLOT_US: Final = 25_000
 PROBE_VALIDATORS: Final = 7
 _PROBES: Final = ((5, 2.0), (280, 2.0), (3_500, 1.5))
 """Rates and seconds. Blocks, batches and trades each dominate the cost of one probe."""
+_BURST_TRADES: Final = 1_200
 _OBJECTIVE: Final = "latency objective"
 _MAX_RATE: Final = 10_000_000
 
@@ -74,8 +76,7 @@ def unit_costs(idle: Sample, light: Sample, heavy: Sample) -> UnitCosts:
     block_us = batch_us = trade_us = 0.0
     for _ in range(50):  # Gauss-Seidel, so that noise cannot make a cost negative.
         block_us = _time_per_block_us(idle, batch_us, trade_us)
-        rest_us = _busy_us(light) - light.blocks * block_us - light.trades * trade_us
-        batch_us = max(0.0, rest_us / max(1.0, light.usage.batches))
+        batch_us = _time_per_batch_us(light, block_us, trade_us)
         trade_us = max(0.0, (_busy_us(heavy) - heavy.blocks * block_us - heavy.usage.batches * batch_us) / heavy.trades)
     rise = fmean(heavy.latencies_ms) / fmean(light.latencies_ms) - 1 if light.latencies_ms[-1] < inf else inf
     return UnitCosts(
@@ -86,6 +87,28 @@ def unit_costs(idle: Sample, light: Sample, heavy: Sample) -> UnitCosts:
         link_bytes=heavy.usage.sent_bytes * PROBE_VALIDATORS / (PROBE_VALIDATORS - 1) / heavy.trades,
         growth_s=max(0.0, rise) / (heavy.rate - light.rate),
     )
+
+
+def measure_batch_cost(trial: Trial, base: Sample, units: UnitCosts) -> UnitCosts:
+    """Keep all validators of a larger network making batches for a moment, and return the corrected costs."""
+    count = len(trial.network.validators)
+    if count <= PROBE_VALIDATORS:
+        return units
+    rate = count * 1_000_000 // SLOT_US
+    return with_batch_cost(units, base, trial.offer(rate, _BURST_TRADES / rate, 0.0, slot_us=SLOT_US))
+
+
+def with_batch_cost(units: UnitCosts, base: Sample, burst: Sample) -> UnitCosts:
+    block_us = batch_us = 0.0
+    for _ in range(3):  # It falls from an upper bound. More rounds would amplify the noise of similar samples.
+        batch_us = _time_per_batch_us(burst, block_us, units.trade_us)
+        block_us = _time_per_block_us(base, batch_us, units.trade_us)
+    return replace(units, block_us=block_us, batch_us=batch_us)
+
+
+def _time_per_batch_us(sample: Sample, block_us: float, trade_us: float) -> float:
+    rest_us = _busy_us(sample) - sample.blocks * block_us - sample.trades * trade_us
+    return max(0.0, rest_us / max(1.0, sample.usage.batches))
 
 
 def _busy_us(sample: Sample) -> float:

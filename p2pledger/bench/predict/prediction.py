@@ -16,6 +16,7 @@ from p2pledger.bench.predict.capacity import (
     Capacity,
     UnitCosts,
     capacity_of,
+    measure_batch_cost,
     measure_unit_costs,
     probe_setup,
 )
@@ -134,8 +135,11 @@ def predict(
     def simulate(count: int) -> tuple[Sample, Capacity]:
         watcher.say(f"simulating {count} validators at {rate:,} trades/s")
         sized = replace(setup, validators=count)
-        sample = Trial(sized, costs, watcher).offer(rate, _WARMUP_S + seconds, _WARMUP_S)
-        return sample, capacity_of(sized, sample, units, objective_ms)
+        trial = Trial(sized, costs, watcher)
+        sample = trial.offer(rate, _WARMUP_S + seconds, _WARMUP_S)
+        is_met = sample.percentile_ms(0.99) <= objective_ms
+        at_size = measure_batch_cost(trial, sample, units) if is_met else units
+        return sample, capacity_of(sized, sample, at_size, objective_ms)
 
     cluster_checks: tuple[ClusterCheck, ...] = ()
     capacity_check = None

@@ -92,7 +92,7 @@ def report_text(report: Report, rate: int, objective_ms: int) -> str:
     lines = [
         f"Measured here: socket read or write {costs.socket_us:,.0f} us, cold caches x {costs.cold_factor:.1f},",
         f"durable write {costs.commit_us:,.0f} us and {sync_us:,.0f} us of waiting,",
-        f"{units.batch_us:,.0f} us per batch and {units.trade_us:,.0f} us per trade at each validator.",
+        f"{units.trade_us:,.0f} us per trade at each validator.",
         f"\nPredicted with a machine each: latency at {rate:,} trades/s, capacity at p99 <= {objective_ms:,} ms",
         listing(
             report.predictions,
