@@ -20,8 +20,8 @@ gather in the next group. What a send waits for:
 So no vote leaves before it is durable with all that came before it, and under load a commit carries many steps.
 
 Pre-trade checks are answered as soon as they are read, ahead of the other frames, and their answers overtake waiting
-sends (``Send.overtakes``). While they are being asked, all commits go to the thread, and the sockets are also read
-between the steps of a turn.
+sends (``Send.overtakes``). While they are being asked, all commits and all but the smallest jobs go to threads, and the
+sockets are also read between the steps of a turn.
 
 No socket is read while more than 8 MiB of frames wait to be stepped, and no frame is stepped while more than 64 MiB of
 records wait to be stored: a slow disk slows the peers down, it does not fill the memory.
@@ -71,6 +71,8 @@ __all__ = ["Driver", "Steps"]
 
 _INLINE_US: Final = 1_500
 """Length of a job from which on it goes to a thread. That costs about 200 us, and the answer comes later."""
+_INLINE_WHILE_CHECKING_US: Final = 400
+"""The same while checks are expected. Trades on credit take several times their estimated cost."""
 _WORKERS: Final = 2
 """Most threads that compute."""
 _INBOX_LIMIT_BYTES: Final = 8 * 1_048_576
@@ -506,8 +508,13 @@ class Driver:
 
     # --- heavy work -------------------------------------------------------------------------------------------------
 
+    @property
+    def inline_us(self) -> int:
+        """The estimated cost from which a job goes to a thread now."""
+        return _INLINE_WHILE_CHECKING_US if self._expects_checks else _INLINE_US
+
     def _compute(self, job: Compute) -> None:
-        if job.cost_us < _INLINE_US:
+        if job.cost_us < self.inline_us:
             self._put([Computed(job.job, job.run())])
         else:
             self._large_jobs.append(job)

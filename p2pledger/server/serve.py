@@ -159,7 +159,11 @@ class _Node:
             if not ready.is_set():
                 readiness.saw(event)
 
+        inline_us = peer.node.inline_us if isinstance(peer, Peer) else 0
+
         def after_steps() -> None:
+            if inline_us and isinstance(peer, Peer):  # The jobs that the node runs itself delay checks too.
+                peer.node.inline_us = min(inline_us, driver.inline_us)
             if not ready.is_set() and isinstance(peer, Peer):
                 readiness.validators = peer.node.validators
             if not ready.is_set() and readiness.hears_enough and not peer.status().catching_up:

@@ -252,6 +252,17 @@ async def test_a_check_that_arrives_during_a_turn_is_answered_between_its_steps(
 # --- large jobs -----------------------------------------------------------------------------------------------------
 
 
+async def test_a_job_of_a_millisecond_leaves_the_task_while_checks_are_asked():
+    threads = []
+    job = Compute(1, lambda: threads.append(threading.current_thread().name), 1_000)
+    async with driving({b"block": [job]}, Disk()) as bench:
+        await bench.tell(b"block")
+        bench.driver.take([Received(1, CHECK)])
+        await bench.tell(b"block")
+        await until(lambda: len(threads) == 2)
+    assert threads == [threading.current_thread().name, "compute"]
+
+
 async def test_two_jobs_run_at_a_time_and_a_stop_waits_for_them_and_skips_the_rest():
     gate, begun, ended = threading.Event(), [], []
 
