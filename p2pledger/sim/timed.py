@@ -227,7 +227,7 @@ class TimedValidator:
             if self._is_commit_due:
                 yield from self._commit()
             yield from self._write(self._after_vote)
-            if self._has_work and self._cores.is_contended:
+            if self._cores.is_contended and self._inbox:
                 self._cores.release()
                 yield self._cores.acquire
                 self._cold_left_us = COLD_US

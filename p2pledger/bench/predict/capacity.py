@@ -23,7 +23,7 @@ from statistics import fmean
 from typing import Final
 
 from p2pledger.bench.predict.placement import names_of
-from p2pledger.bench.predict.trial import Sample, Setup, Trial
+from p2pledger.bench.predict.trial import LIMIT_S, Sample, Setup, Trial
 
 MAX_UTILISATION: Final = 0.9
 """The share of a resource that counts as sustainable."""
@@ -78,14 +78,14 @@ def unit_costs(idle: Sample, light: Sample, heavy: Sample) -> UnitCosts:
         block_us = _time_per_block_us(idle, batch_us, trade_us)
         batch_us = _time_per_batch_us(light, block_us, trade_us)
         trade_us = max(0.0, (_busy_us(heavy) - heavy.blocks * block_us - heavy.usage.batches * batch_us) / heavy.trades)
-    rise = fmean(heavy.latencies_ms) / fmean(light.latencies_ms) - 1 if light.latencies_ms[-1] < inf else inf
+    heavy_ms, light_ms = (fmean(min(ms, 1_000 * LIMIT_S) for ms in each.latencies_ms) for each in (heavy, light))
     return UnitCosts(
         block_us,
         batch_us,
         trade_us,
         batches_per_s=heavy.usage.batches / PROBE_VALIDATORS / (heavy.trades / heavy.rate),
         link_bytes=heavy.usage.sent_bytes * PROBE_VALIDATORS / (PROBE_VALIDATORS - 1) / heavy.trades,
-        growth_s=max(0.0, rise) / (heavy.rate - light.rate),
+        growth_s=max(0.0, heavy_ms / light_ms - 1) / (heavy.rate - light.rate),
     )
 
 
@@ -148,7 +148,7 @@ def capacity_of(setup: Setup, base: Sample, units: UnitCosts, objective_ms: floa
     def stretch(rate: float) -> float:
         # Beyond its own bound the processor would distort the bounds of the others.
         spare = 1 - min(load(rate), MAX_UTILISATION)
-        return max(1.0, block_share / spare) + (units.growth_s * (rate - base.rate) if rate > base.rate else 0.0)
+        return max(1.0, block_share / spare) + units.growth_s * max(0.0, rate - base.rate)
 
     def sent_per_s(rate: float) -> float:
         added = (rate - base.rate) / count * units.link_bytes * (count - 1)
