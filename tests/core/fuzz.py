@@ -353,7 +353,15 @@ def verify_known_keys(core: ModuleType, rng: random.Random) -> Any:
     return flags(cases) if core is _reference else core.verify_batch(*columns(cases))
 
 
+def decode_value(core: ModuleType, rng: random.Random) -> Any:
+    try:
+        return repr(core.decode_value(bent(BATCH, rng)))
+    except ValueError as error:
+        return str(error)
+
+
 TARGETS: dict[str, Callable[[ModuleType, random.Random], Any]] = {
+    "decode_value": decode_value,
     "scan_batch": scan_batch,
     "scan_transactions": scan_transactions,
     "scan_operations": scan_operations,
