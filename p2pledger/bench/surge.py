@@ -1,7 +1,7 @@
 """A surge: more trades than blocks can hold, and a vote that raises the capacity while they keep coming.
 
-The nodes are processes, and none is restarted. Proposal and votes wait in the same queue as the trades. Latency runs
-from the moment a trade was due, and a trade belongs to the phase in which it became final.
+The nodes are processes, and none is restarted. Proposal and votes overtake the queued trades. Latency runs from the
+moment a trade was due, and a trade belongs to the phase in which it became final.
 """
 
 from __future__ import annotations

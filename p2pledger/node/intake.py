@@ -42,9 +42,10 @@ from p2pledger.node.effects import Admitted, Persist, Stage, StreamBatch, WantBa
 from p2pledger.node.family import Family, Home
 from p2pledger.node.flow_control import Backlog
 from p2pledger.node.mempool import Candidate, Checked, check_transactions
+from p2pledger.node.priority import FastLane
 from p2pledger.node.retention import retention_of
 from p2pledger.node.submissions import Desk
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.chain.records import BatchRecord, ForgetRecord
 from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.reasons import Reason
@@ -98,6 +99,7 @@ class Intake:
         self.desk = Desk(self._parameters, home.archive)
         self._retention = retention_of(home.archive)
         self._backlog = Backlog()
+        self._fast_lane = FastLane(self._network_id, self._parameters)
         self.dropped = 0
         """Batches that were not kept because their maker's lane was full."""
         self._sequence = 0
@@ -172,6 +174,10 @@ class Intake:
             # Nobody would take this node's batches: what it promised would never be.
             self._out.put(Admitted(client, request, (int(Reason.NOT_READY),) * len(transactions), 0))
             return False
+        if self._fast_lane.takes(client, transactions, self._out.now_ms) and self._skip_queue(
+            client, request, transactions
+        ):
+            return True
         if self._is_behind():
             self._out.put(self.desk.refuse(client, request, len(transactions), retry_after_ms=_RETRY_MS))
             return False
@@ -179,6 +185,22 @@ class Intake:
         was_due_ms = self._check_due_ms
         self._out.extend(self.desk.hand_in(client, request, transactions, self._out.now_ms))
         return self._check_due_ms != was_due_ms
+
+    def _skip_queue(self, client: int, request: int, transactions: tuple[bytes, ...]) -> bool:
+        """Check an urgent submission at once and make a batch of it, unless the lane has no room for that."""
+        if not self._has_room_for(transactions):
+            return False
+        checked = check_transactions(
+            transactions, self._network_id, self._parameters, self._rules_version, self._limits.batch_work
+        )
+        answers, admitted = self.desk.admit_ahead(client, request, checked, self._chain.root, self._out.now_ms)
+        self._out.extend(answers)
+        if admitted:
+            self._make_batch(admitted, (Segment(client, 0, len(admitted)),))
+        return True
+
+    def _has_room_for(self, transactions: tuple[bytes, ...]) -> bool:
+        return self.pool.has_room(self._own_key, BATCH_OVERHEAD_BYTES + sum(map(len, transactions)))
 
     def _is_behind(self) -> bool:
         """Whether what clients handed in waits for so long that more of it would only wait longer.
@@ -195,7 +217,10 @@ class Intake:
 
     def hand_in(self, own: Candidate) -> None:
         """A transaction of the node itself, already checked."""
-        self.desk.mempool.add(_NOBODY, own, self._out.now_ms)
+        if self._fast_lane.takes(_NOBODY, (own.data,), self._out.now_ms) and self._has_room_for((own.data,)):
+            self._make_batch([own.data], (Segment(_NOBODY, 0, 1),))
+        else:
+            self.desk.mempool.add(_NOBODY, own, self._out.now_ms)
 
     def check_submissions(self) -> None:
         """Begin the next check, if it is due.

@@ -35,6 +35,7 @@ from p2pledger.node.chain import Chain, Entry
 from p2pledger.node.epochs import Epochs
 from p2pledger.node.flow_control import BlockRoom
 from p2pledger.node.outbox import Outbox
+from p2pledger.node.priority import choose
 from p2pledger.node.retention import retention_of
 from p2pledger.node.rules import Rules
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -250,19 +251,14 @@ class Proposals:
         return Block(header, tuple(digests))
 
     def _digests_for(self, parent: Entry, version: int, limits: BlockLimits) -> list[bytes]:
-        """Held batches that the parent's ancestry does not order, oldest first, within the capacity of a block.
+        """Held batches that the parent's ancestry does not order, within the capacity of a block.
 
         Not those with an operation that the rules of the block do not know.
         """
         ordered = self._chain.ordered(parent)
-        room, work = self.room.size_bytes, 0
-        digests: list[bytes] = []
-        for digest, held in self._pool.open.items():
-            if digest in ordered or digest in self._pool.doubtful or held.columns.rules_version > version:
-                continue
-            work += held.work_in(version) if limits.work else 0
-            if held.size_bytes > room or len(digests) == limits.batches or (digests and work > limits.work):
-                break
-            room -= held.size_bytes
-            digests.append(digest)
-        return digests
+        waiting = [
+            held
+            for digest, held in self._pool.open.items()
+            if digest not in ordered and digest not in self._pool.doubtful and held.columns.rules_version <= version
+        ]
+        return choose(waiting, limits, self.room.size_bytes, version)

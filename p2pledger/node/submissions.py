@@ -86,6 +86,16 @@ class Desk:
         self._waiting.append((client, request, transactions))
         return []
 
+    def admit_ahead(
+        self, client: int, request: int, checked: Checked, root: Entry, now_ms: int
+    ) -> tuple[list[Admitted | TellFinal], list[bytes]]:
+        """Answer a submission that skips the queues. The caller makes a batch of the returned transactions."""
+        queues = self.mempool, self.is_checking, self._checking_bytes
+        self.mempool = ahead = Mempool(self._parameters)
+        answers = self.admit(HandedIn(((client, request, len(checked)),), checked.transactions), checked, root, now_ms)
+        self.mempool, self.is_checking, self._checking_bytes = queues
+        return answers, ahead.take_batch(now_ms)[0]
+
     def refuse(self, client: int, request: int, count: int, *, retry_after_ms: int = 0) -> Admitted:
         """*Busy*, before anything is checked."""
         return Admitted(client, request, (int(Reason.BUSY),) * count, retry_after_ms or self._retry_after_ms)

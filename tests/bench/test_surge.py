@@ -8,8 +8,8 @@ from p2pledger.bench.surge import measure
 
 @pytest.mark.slow
 def test_a_vote_under_load_makes_blocks_four_times_as_large() -> None:
-    # Votes queue behind trades, the longer the slower the machine is. The load has to outlast them.
-    surge = trio.run(measure, 16_384, 24.0, print, 0.07)
+    # The vote waits until the queue can fill a larger block.
+    surge = trio.run(measure, 16_384, 16.0, print, 0.3)
     print(surge)
     before, catching_up, *_ = surge.phases
     assert surge.committed == surge.submitted
