@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, fields
 from functools import lru_cache
 from types import MappingProxyType
-from typing import Final
+from typing import Final, cast
 
 from p2pledger import core
 from p2pledger.ledger.books import Books, Readable
@@ -122,7 +122,7 @@ def capacity_terms(state: Readable) -> CapacityTerms:
 def in_force(state: Readable) -> tuple[Parameters, CapacityTerms]:
     """Return both sets of values. A node asks several times a block, so they are cached by the table's root."""
     # The root of a branch would have to be computed first.
-    root = state.table_root(Table.PARAMETERS) if isinstance(state, core.Version) else None
+    root = cast("core.Version", state).table_root(Table.PARAMETERS) if isinstance(state, core.Version) else None
     if root is not None and (known := _BY_ROOT.get(root)):
         return known
     known = _decoded(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))
