@@ -2,6 +2,7 @@
 
     python benchmarks/peer_cometbft.py                  # needs go; CometBFT is its public module, and no dependency
     python benchmarks/peer_cometbft.py --arrivals 100 poisson:500 --seconds 15 --rounds 5
+    python benchmarks/peer_cometbft.py --tuned-only --programs DIR      # DIR: both programs, built earlier
 
 As there: four validators on loopback, each a process with its own sockets, databases and write-ahead log on the disk.
 Transactions of the size of our trades fall due at the same moments, whatever became of those before them, and nodes
@@ -52,10 +53,11 @@ PACKAGE: Final = Path(__file__).parent / "peers" / "cometbft"
 MODULE: Final = "github.com/cometbft/cometbft"
 BUILT: Final = PACKAGE / "build"
 OURS: Final = "p2pledger"
+TUNED: Final = "CometBFT, tuned"
 SETTINGS: Final[dict[str, dict[str, str]]] = {
     "CometBFT, defaults": {},
     "CometBFT, timeout_commit = 0": {"consensus.timeout_commit": "0s"},
-    "CometBFT, tuned": {
+    TUNED: {
         "consensus.timeout_commit": "0s",
         "consensus.peer_gossip_sleep_duration": "5ms",
         "log_level": "error",
@@ -85,6 +87,16 @@ def build() -> str:
     return _told("go", "list", "-m", "-f", "{{.Version}}", MODULE)
 
 
+def programs_in(folder: str) -> tuple[Path, str]:
+    """The folder with both programs, and the version of CometBFT. They are built if no folder is given."""
+    if not folder:
+        return BUILT, build()
+    programs = Path(folder).resolve()
+    if not all((programs / name).is_file() for name in ("cometbft", "peer_cometbft")):
+        sys.exit(f"peer_cometbft: {folder} lacks the programs cometbft and peer_cometbft")
+    return programs, _told(programs / "cometbft", "version")
+
+
 def _told(*command: str | Path) -> str:
     return subprocess.run(command, cwd=PACKAGE, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
@@ -98,10 +110,10 @@ def _free_ports(count: int) -> list[int]:
 
 
 @contextmanager
-def validators(count: int, settings: Mapping[str, str]) -> Iterator[tuple[list[int], list[str]]]:
+def validators(count: int, settings: Mapping[str, str], programs: Path) -> Iterator[tuple[list[int], list[str]]]:
     """Process ids of a new network, and where its nodes listen for clients."""
     with tempfile.TemporaryDirectory(prefix="p2pledger-peer-") as folder, ExitStack() as stack:
-        program = BUILT / "cometbft"
+        program = programs / "cometbft"
         _told(program, "testnet", "--v", str(count), "--o", folder, "--populate-persistent-peers=false")
         homes = [Path(folder) / f"node{number}" for number in range(count)]
         ports = _free_ports(2 * count)
@@ -159,12 +171,12 @@ def _tied_and_ahead() -> None:
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))
 
 
-def cometbft_run(settings: Mapping[str, str], plan: Plan, size_bytes: int) -> dict[str, Any]:
+def cometbft_run(settings: Mapping[str, str], plan: Plan, size_bytes: int, programs: Path) -> dict[str, Any]:
     """One run, with the values that ``p2pledger bench finality`` makes its rows from."""
     moments = plan.moments()
-    with validators(plan.validators, settings) as (pids, addresses), ExitStack() as stack:
+    with validators(plan.validators, settings, programs) as (pids, addresses), ExitStack() as stack:
         work = {"nodes": addresses, "moments_s": moments, "size_bytes": size_bytes, "limit_s": plan.limit_s}
-        command, pipe = [BUILT / "peer_cometbft"], subprocess.PIPE
+        command, pipe = [programs / "peer_cometbft"], subprocess.PIPE
         client = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, preexec_fn=_tied_and_ahead)
         stack.callback(_end, client)
         assert client.stdin is not None
@@ -208,16 +220,16 @@ def cometbft_run(settings: Mapping[str, str], plan: Plan, size_bytes: int) -> di
     }
 
 
-def measure(plans: Sequence[Plan]) -> list[dict[str, Any]]:
-    """Every system runs each plan, by turns."""
-    runs: dict[str, list[dict[str, Any]]] = {name: [] for name in (OURS, *SETTINGS)}
+def measure(plans: Sequence[Plan], peers: Mapping[str, Mapping[str, str]], programs: Path) -> list[dict[str, Any]]:
+    """Every system runs each plan, in alternating runs."""
+    runs: dict[str, list[dict[str, Any]]] = {name: [] for name in (OURS, *peers)}
     for number, plan in enumerate(plans, start=1):
         say(f"{number} of {len(plans)}: {plan.arrivals}, {OURS}")
         runs[OURS].append(fresh_run("settling", asdict(plan), Steps()))
         size_bytes = round(runs[OURS][-1]["transaction_bytes"])
-        for name, settings in SETTINGS.items():
+        for name, settings in peers.items():
             say(f"{number} of {len(plans)}: {plan.arrivals}, {name}, transactions of {size_bytes} bytes")
-            runs[name].append(cometbft_run(settings, plan, size_bytes))
+            runs[name].append(cometbft_run(settings, plan, size_bytes, programs))
     each = zip(*(rows_of(runs[name]) for name in runs), strict=True)
     return [{"system": name, **row} for rows in each for name, row in zip(runs, rows, strict=True)]
 
@@ -254,7 +266,12 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=15.0, help="of each run, warm-up included")
     parser.add_argument("--warmup", type=float, default=3.0, help="seconds at its beginning that do not count")
     parser.add_argument("--rounds", type=int, default=3, help="runs of each system with each arrivals")
+    parser.add_argument("--tuned-only", action="store_true", help="skip CometBFT's two slower settings")
+    parser.add_argument("--programs", default="", metavar="DIR", help="use the programs there, and build nothing")
     options = parser.parse_args()
+    if options.rounds < 1:
+        parser.error("--rounds must be positive")
+    peers = {TUNED: SETTINGS[TUNED]} if options.tuned_only else SETTINGS
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         plans = [
@@ -262,8 +279,8 @@ def main() -> int:
             for turn in range(options.rounds)
             for arrivals in options.arrivals
         ]
-        version = build()
-        rows = measure(plans)
+        programs, version = programs_in(options.programs)
+        rows = measure(plans, peers, programs)
     except (P2PLedgerError, subprocess.CalledProcessError) as error:
         sys.exit(f"peer_cometbft: {error}")
     except KeyboardInterrupt:
@@ -272,7 +289,7 @@ def main() -> int:
     print(f"{cpu_model()}, {len(os.sched_getaffinity(0))} cores; CometBFT {version}, p2pledger {software['p2pledger']}")
     print("CometBFT runs its key-value store: it settles no trade and checks no signature of a client.")
     print(table(rows))
-    print(json.dumps({"software": software, "settings": SETTINGS, "rows": rows}))
+    print(json.dumps({"software": software, "settings": peers, "rows": rows}))
     return 0
 
 

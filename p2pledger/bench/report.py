@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from html import escape
@@ -89,6 +90,22 @@ def page(results: Results) -> str:
         f"{summary}<h2>Results</h2><div class='wide'>{_table(results.rows)}</div>{plots}"
         f"<h2>Machine</h2>{_facts(asdict(results.machine))}"
         f"<h2>Arguments</h2>{_facts(results.arguments)}</body></html>\n"
+    )
+
+
+def standalone_svg(figure: str) -> str:
+    """A figure of ``plots.py`` as an SVG file, with its title and with the page's light colours written out."""
+    found = re.search(r'<svg viewBox="0 0 (\d+) (\d+)" role="img" aria-label="([^"]*)">(.*)</svg>', figure)
+    if found is None:
+        raise InvalidInput("the figure has nothing to draw", code="no_results")
+    width, height, title, drawing = int(found[1]), int(found[2]) + 32, found[3], found[4]
+    colours = dict(reversed(re.findall(r"--(\w+): (#\w+)", _STYLE)))
+    style = re.sub(r"var\(--(\w+)\)", lambda name: colours[name[1]], _STYLE[_STYLE.index("svg text") :])
+    return (
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" '
+        f'font-family="sans-serif" role="img" aria-label="{title}"><style>{style}</style>'
+        f'<rect width="{width}" height="{height}" fill="{colours["paper"]}"/>'
+        f'<text x="8" y="20" font-weight="bold">{title}</text><g transform="translate(0 32)">{drawing}</g></svg>\n'
     )
 
 
