@@ -35,6 +35,8 @@ __all__ = ["HOST", "Nodes"]
 
 HOST: Final = "127.0.0.1"
 _LOOK_EVERY_S: Final = 0.2
+_NODES_PER_CORE: Final = 8
+"""Starting is bound by the processor, so more nodes than this get more time in proportion."""
 
 
 class Nodes:
@@ -137,7 +139,8 @@ class Nodes:
         def too_many() -> bool:
             return bool(failures) and (len(failures) == len(nodes) or not self.can_be_a_quorum())
 
-        with trio.move_on_after(self._ready_within_s) as patience:
+        within_s = self._ready_within_s * max(1.0, len(nodes) / (_NODES_PER_CORE * len(os.sched_getaffinity(0))))
+        with trio.move_on_after(within_s) as patience:
             if await side_by_side(self._spawn) and await side_by_side(Node.wait_listening):
                 self.save_state()
                 self.tell_faults()
@@ -152,7 +155,7 @@ class Nodes:
         if patience.cancelled_caught:
             late = [node.name for node in nodes if node.state == "starting"]
             raise P2PLedgerError(
-                f"{', '.join(late)} did not get ready within {self._ready_within_s:g} s",
+                f"{', '.join(late)} did not get ready within {within_s:g} s",
                 where=str(self.directory),
                 why=" | ".join(filter(None, (self._by_name[name].log_tail(2) for name in late))),
                 hint="The logs are in nodes/NAME/node.log",
