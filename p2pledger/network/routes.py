@@ -176,7 +176,7 @@ class Routes:
         """Send a batch to the coming leaders that do not have it. Return False if it has to be streamed instead."""
         host, engine = self._host, self._node.simplex
         for view in range(max(next_view, batch.view + 1), next_view + _LEADERS_AHEAD):
-            if (leader := engine.collector(view)) in host.nodes:
+            if (leader := engine.collector(view)) is not None and leader in host.nodes:
                 host.send(host.nodes[leader], BatchForLeader(data), bulk=True)
             batch.view, batch.leaders = view, batch.leaders + 1
             batch.due_ms = host.now_ms + self._node.parameters.view_timeout_ms // 2
