@@ -65,7 +65,7 @@ from p2pledger.network.queries import (
     reader_of,
 )
 from p2pledger.network.relay import HEARTBEAT_MS, Relay
-from p2pledger.network.routes import Routes
+from p2pledger.network.routes import Routes, Routing
 from p2pledger.network.session import PeerSession
 from p2pledger.network.voting import VotingTalk
 from p2pledger.node.archive import Archive, Recovery
@@ -162,14 +162,14 @@ class Peer:
         traces: bool = False,
         degree: int = 0,
         discovery: Discovery | None = None,
-        collects: bool | None = None,
+        routing: Routing | None = None,
         inline_us: int = 0,
     ) -> None:
         """NodeStopped if the stored chain cannot be replayed. ``quorum`` and ``faults`` are for tests only.
 
         ``degree``: to how many neighbours things are pushed that all others relay; 0: everybody is connected with
         everybody. ``discovery``: finds whom to call; without it the shell knows. ``traces``: mark what
-        happens to batches and blocks (``tracing.py``). ``collects``: whether votes go to a collector; None: by the
+        happens to batches and blocks (``tracing.py``). ``routing``: where votes go; None: by the
         distance and number of the validators (``routes.py``). ``inline_us``: see ``Node.inline_us``.
         """
         self.name = name
@@ -202,7 +202,7 @@ class Peer:
         self._asking: set[int] = set()
         self.has_news = False
         """Something has happened since it looked around that may have to do with more than the node."""
-        self._routes = Routes(self, collects=collects) if genesis.engine == "simplex" else None
+        self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
         self._talk: Talk = HeaviestTalk(self) if self._routes is None else VotingTalk(self, faults, self._routes)
         self._gaps = Gaps(self, self._talk)
 

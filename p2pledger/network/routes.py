@@ -1,13 +1,13 @@
-"""Chooses between collected votes and all-to-all, and sends small batches through the leader (Simplex).
+"""Chooses where a node sends its votes, and sends small batches through the leader (Simplex).
 
-With collected votes a view takes O(n) messages, and a validator wakes up once for it. The price is two more message
-delays before a block is final. A node therefore collects when its peers are near, or when there are many validators.
-Each node decides alone; any mixture of decisions makes progress.
+With collected votes a view takes O(n) messages. The price is two more message delays before a block is final. A node
+therefore collects when its peers are near, or when there are many validators (``Routing``). Each node decides alone;
+any mixture of decisions makes progress.
 
-A small batch takes the same way as the votes. Its maker sends it to the next two leaders, and the one who proposes it
-sends it to everybody just before the proposal. After five leaders, or half a view timeout without a new view, the maker
-streams it to everybody. Large batches are always streamed, so that they use
-the maker's uplink and not the leader's.
+A small batch takes the same way as the votes. Its maker sends it to the next leader, who sends it to everybody just
+before the proposal that names it. A batch that misses the proposal goes to the following leader. After five leaders, or
+half a view timeout without a new view, the maker streams it to everybody. Large batches are always streamed, so that
+they use the maker's uplink and not the leader's.
 
 Only peers of wire version 2 collect votes and forward batches. Nodes of version 1 send to everybody, and accept the
 results like any other certificate or batch.
@@ -16,6 +16,7 @@ results like any other certificate or batch.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import StrEnum
 from typing import Final
 
 from p2pledger.network.block_exchange import Host
@@ -38,13 +39,22 @@ _PINGS: Final = 8
 """Pings in one probe. A busy node answers late, so the first quick answer decides."""
 _PROBE_VIEWS: Final = 64
 """Views between two probes of a peer that seemed to be far."""
-_LEADERS_AHEAD: Final = 2
-"""A leader waits for a quorum only, so whatever the slowest validators send to it misses its proposal."""
 _MAX_LEADERS: Final = 5
 _FORWARDED_BYTES: Final = 4 * 1_048_576
 """Bytes that a leader sends for one block if all validators use their whole allowance."""
 _MIN_ALLOWANCE_BYTES: Final = 1_024
 _MAX_TO_FORWARD: Final = 4_096
+
+
+class Routing(StrEnum):
+    """Where a node sends its votes."""
+
+    ALL_TO_ALL = "all-to-all"
+    """For few validators that are far apart."""
+    COLLECTED = "collected"
+    """For few validators that are near. Their processors set the latency, so they finish one block before the next."""
+    OVERLAPPING = "overlapping"
+    """For many validators. A block is proposed while its parent is being finalised, and both share their messages."""
 
 
 @dataclass(slots=True)
@@ -58,12 +68,13 @@ class _OwnBatch:
 
 
 class Routes:
-    """The routing decisions of one node. ``collects`` overrides the choice by distance and number."""
+    """The routing decisions of one node. ``routing`` overrides the choice by distance and number."""
 
-    def __init__(self, host: Host, *, collects: bool | None = None) -> None:
+    def __init__(self, host: Host, *, routing: Routing | None = None) -> None:
         self._host = host
         self._node = host.node
-        self._collects = collects
+        self._routing = routing
+        self._leaders_ahead = 1
         self._epoch: int | None = None
         """The epoch for which the engine knows the collectors; None after a change of the sessions."""
         self._probe_view = 0
@@ -102,17 +113,22 @@ class Routes:
         self._epoch = validators.epoch
         able = [session for session in self._host.nodes.values() if self._can_collect(session)]
         seated = [session for session in able if validators.signer_of(session.key) is not None]
-        collects = self._collects
-        if collects is None:
-            collects = len(validators) >= MANY_VALIDATORS or all(session.is_near for session in seated)
-        keys = {self._node.keypair.public_key, *(session.key for session in seated)} if collects and seated else ()
-        self._node.simplex.set_collectors(frozenset(keys), announces=bool(able))
+        routing = self._routing
+        if routing is None and len(validators) >= MANY_VALIDATORS:
+            routing = Routing.OVERLAPPING
+        elif routing is None:
+            routing = Routing.COLLECTED if all(session.is_near for session in seated) else Routing.ALL_TO_ALL
+        collects, overlaps = bool(seated) and routing is not Routing.ALL_TO_ALL, routing is Routing.OVERLAPPING
+        keys = {self._node.keypair.public_key, *(session.key for session in seated)} if collects else ()
+        self._node.simplex.set_collectors(frozenset(keys), announces=bool(able), overlaps=overlaps)
+        # A leader waits for a quorum only, so the most distant of many validators would miss every proposal.
+        self._leaders_ahead = 2 if overlaps else 1
         allowance_bytes = max(_MIN_ALLOWANCE_BYTES, _FORWARDED_BYTES // len(validators) ** 2)
         self._allowance_bytes = min(allowance_bytes, MAX_SMALL_PAYLOAD_BYTES) if keys else 0
 
     def _probe(self, session: PeerSession) -> None:
         validators = self._node.validators
-        matters = self._collects is None and len(validators) < MANY_VALIDATORS and self._can_collect(session)
+        matters = self._routing is None and len(validators) < MANY_VALIDATORS and self._can_collect(session)
         if matters and not session.is_near and not session.pings_left and validators.signer_of(session.key) is not None:
             session.pings_left = _PINGS
             self._host.send(session, Ping(self._host.now_ms))
@@ -175,7 +191,7 @@ class Routes:
     def _send_to_leaders(self, batch: _OwnBatch, data: bytes, next_view: int) -> bool:
         """Send a batch to the coming leaders that do not have it. Return False if it has to be streamed instead."""
         host, engine = self._host, self._node.simplex
-        for view in range(max(next_view, batch.view + 1), next_view + _LEADERS_AHEAD):
+        for view in range(max(next_view, batch.view + 1), next_view + self._leaders_ahead):
             if (leader := engine.collector(view)) is not None and leader in host.nodes:
                 host.send(host.nodes[leader], BatchForLeader(data), bulk=True)
             batch.view, batch.leaders = view, batch.leaders + 1

@@ -106,8 +106,8 @@ class Voting(Family):
 
     @property
     def batch_slot(self) -> int:
-        """A new slot begins with each view and each proposal. Both wake the node anyway."""
-        return 2 * self.engine.view + (self.engine.proposed is not None)
+        """A node that enters a view writes to the next leader anyway."""
+        return self.engine.view
 
     def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
         """Never longer than the interval: the parent's proposer may have a clock that is ahead."""

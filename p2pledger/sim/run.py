@@ -191,7 +191,7 @@ class Run:
             faults=self.scenario.planted,
             traces=self._traces,
             inline_us=INLINE_US if self.scenario.turn_us else 0,
-            collects=ROUTINGS[self.scenario.routing_of(name)],
+            routing=ROUTINGS[self.scenario.routing_of(name)],
         )
         kind = self._villains.get(name)
         if kind is None:

@@ -15,6 +15,7 @@ import random
 from dataclasses import dataclass, replace
 from typing import Final
 
+from p2pledger.network.routes import Routing
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.sim.assumptions import ASSUMPTIONS, Assumption
@@ -42,8 +43,8 @@ FAULTS: Final = (
     "late",
     "leave",
 )
-ROUTINGS: Final = {"by distance": None, "collected": True, "all-to-all": False, "wire version 1": None}
-"""Where a node sends its votes, and the argument ``collects`` of its peer."""
+ROUTINGS: Final = {"by distance": None, "wire version 1": None, **{routing.value: routing for routing in Routing}}
+"""Where a node sends its votes, and the argument ``routing`` of its peer."""
 _SIZES: Final = (4, 4, 4, 4, 4, 4, 5, 7, 3, 1)
 _LATENCIES_US: Final = (200, 200, 2_000, 10_000, 40_000)
 _SKEWS_MS: Final = (0, 0, 0, 150, 700)
@@ -236,7 +237,7 @@ class Scenario:
 
 def _routing(validators: int, chance: random.Random) -> tuple[str, ...]:
     """Half of the networks collect votes, a quarter does not, and in the rest each node has its own way."""
-    kinds = chance.choice((["collected"], ["collected"], ["all-to-all"], list(ROUTINGS)))
+    kinds = chance.choice((["collected"], ["overlapping"], ["all-to-all"], list(ROUTINGS)))
     return tuple(chance.choice(kinds) for _ in range(validators))
 
 

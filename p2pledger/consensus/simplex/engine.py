@@ -61,8 +61,8 @@ __all__ = ["Simplex"]
 _RESENT_FINALISE_VOTES: Final = 4
 _ANSWERED_CERTIFICATES: Final = 64
 _ASKED_VIEWS: Final = 64
-_COLLECTED_IN: Final = {VoteKind.NOTARISE: 1, VoteKind.FINALISE: 2}
-"""[D] The leader of the view so many later collects the votes of a kind. Votes to nullify always go to everybody."""
+_COLLECTED_IN: Final = {VoteKind.NOTARISE: (1,), VoteKind.NULLIFY: (), VoteKind.FINALISE: (1, 2)}
+"""[D] The leaders of the views so many later collect the votes of a kind."""
 
 
 class Simplex(Engine):
@@ -150,7 +150,7 @@ class Simplex(Engine):
         self._blocks_asked: set[bytes] = set()
         self._helped_ms: dict[bytes, int] = {}
         self._collectors: frozenset[bytes] = frozenset()
-        self._announces = False
+        self._announces = self._overlaps = False
 
         self._recover(recovered)
 
@@ -206,12 +206,13 @@ class Simplex(Engine):
             silent, self._pace = self._pace.silent, Pace(*self._timeouts_ms)
             self._pace.silent = silent
 
-    def set_collectors(self, keys: frozenset[bytes], *, announces: bool) -> None:
+    def set_collectors(self, keys: frozenset[bytes], *, announces: bool, overlaps: bool) -> None:
         """[D] Name the validators to which votes may go instead of to everybody; none by default.
 
         ``announces``: other validators may send their votes here, so this one passes on what it collects at once.
+        ``overlaps``: a proposal does not wait until its parent is final. Without collectors it never does.
         """
-        self._collectors, self._announces = keys, announces
+        self._collectors, self._announces, self._overlaps = keys, announces, overlaps
 
     def collector(self, view: int) -> bytes | None:
         """Return the key of a view's leader, unless it cannot collect or is taken for dead."""
@@ -248,7 +249,7 @@ class Simplex(Engine):
             faults=self._faults,
         )
         successor._node_has_work = self._node_has_work
-        successor.set_collectors(self._collectors, announces=self._announces)
+        successor.set_collectors(self._collectors, announces=self._announces, overlaps=self._overlaps)
         successor._waiting = self._early.take()
         return successor
 
@@ -625,8 +626,8 @@ class Simplex(Engine):
         if known is not None:
             self._out.extend(known.tally.learn(certificate))
         is_collected = sender in self._collectors
-        if self._announces and kind in _COLLECTED_IN:
-            if self._validators.leader(view + _COLLECTED_IN[kind]) == self._signer:
+        if self._announces and not sender:
+            if self._signer in [self._validators.leader(view + later) for later in _COLLECTED_IN[kind]]:
                 is_collected = True
                 self._out.append(Broadcast(certificate))
         if kind is VoteKind.FINALISE:
@@ -762,6 +763,9 @@ class Simplex(Engine):
         due = self._now_ms >= self._build_at_ms()
         if not due and (not self._node_has_work or held.build_declined_ms is not None):
             return False
+        if not due and self._collectors and not self._overlaps and self._rounds.unfinished:
+            # [D] The finalise votes are on their way here, and their certificate can leave with the proposal.
+            return False
         needed = due and (self._rounds.unfinished or not self._node_has_work)
         parent = self._best_parent(self._view)
         if parent is None:
@@ -802,7 +806,7 @@ class Simplex(Engine):
 
     def _cast(self, vote: Vote) -> None:
         """[D] Send a vote to its collector, or to everybody. If no certificate follows, ``_resend`` broadcasts it."""
-        collector = self.collector(vote.view + _COLLECTED_IN[vote.kind])
+        collector = self.collector(vote.view + (2 if self._overlaps and vote.kind is VoteKind.FINALISE else 1))
         self._out.append(Broadcast(vote) if collector is None else Send(collector, vote))
 
     # --- parents ----------------------------------------------------------------------------------------------------
