@@ -5,8 +5,8 @@ therefore collects when its peers are near, or when there are many validators (`
 any mixture of decisions makes progress.
 
 A small batch takes the same way as the votes. Its maker sends it to the next leader, who sends it to everybody just
-before the proposal that names it. A batch that misses the proposal goes to the following leader. After five leaders, or
-half a view timeout without a new view, the maker streams it to everybody. Large batches are always streamed, so that
+before the proposal that names it. A batch that misses the proposal goes to the following leader. After eight leaders,
+or half a view timeout in an idle network, the maker streams it to everybody. Large batches are always streamed, so that
 they use the maker's uplink and not the leader's.
 
 Only peers of wire version 2 collect votes and forward batches. Nodes of version 1 send to everybody, and accept the
@@ -21,6 +21,7 @@ from typing import Final
 
 from p2pledger.network.block_exchange import Host
 from p2pledger.network.session import PeerSession
+from p2pledger.node.voting import MANY_VALIDATORS
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import (
     MAX_SMALL_PAYLOAD_BYTES,
@@ -31,15 +32,13 @@ from p2pledger.primitives.chain.messages import (
 )
 
 COLLECTING_WIRE_VERSION: Final = 2
-MANY_VALIDATORS: Final = 16
-"""From this many validators on, votes are collected at any distance."""
 NEAR_MS: Final = 5
 """The longest round trip to a peer that is near."""
 _PINGS: Final = 8
 """Pings in one probe. A busy node answers late, so the first quick answer decides."""
 _PROBE_VIEWS: Final = 64
 """Views between two probes of a peer that seemed to be far."""
-_MAX_LEADERS: Final = 5
+_MAX_LEADERS: Final = 8
 _FORWARDED_BYTES: Final = 4 * 1_048_576
 """Bytes that a leader sends for one block if all validators use their whole allowance."""
 _MIN_ALLOWANCE_BYTES: Final = 1_024
@@ -182,18 +181,24 @@ class Routes:
                 if proposed is not None and digest in proposed.digests:
                     continue
                 if self._send_to_leaders(batch, held.data, next_view):
-                    self.due_ms = min(self.due_ms or batch.due_ms, batch.due_ms)
+                    if batch.due_ms > self._host.now_ms:
+                        self.due_ms = min(self.due_ms or batch.due_ms, batch.due_ms)
                     continue
                 self._host.send_all(BatchMessage(held.data), bulk=True)
             del self._own[digest]
             self._to_forward.pop(digest, None)
 
     def _send_to_leaders(self, batch: _OwnBatch, data: bytes, next_view: int) -> bool:
-        """Send a batch to the coming leaders that do not have it. Return False if it has to be streamed instead."""
+        """Send a batch to the coming leaders that do not have it. Return False if it has to be streamed instead.
+
+        An idle network replaces a dead leader only if everybody has the batch. A busy one does so by itself.
+        """
         host, engine = self._host, self._node.simplex
         for view in range(max(next_view, batch.view + 1), next_view + self._leaders_ahead):
             if (leader := engine.collector(view)) is not None and leader in host.nodes:
                 host.send(host.nodes[leader], BatchForLeader(data), bulk=True)
             batch.view, batch.leaders = view, batch.leaders + 1
             batch.due_ms = host.now_ms + self._node.parameters.view_timeout_ms // 2
-        return engine.collector(next_view) is not None and batch.leaders <= _MAX_LEADERS and host.now_ms < batch.due_ms
+        if batch.leaders > _MAX_LEADERS:
+            return False
+        return engine.is_ordering or (engine.collector(next_view) is not None and host.now_ms < batch.due_ms)

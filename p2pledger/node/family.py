@@ -129,6 +129,15 @@ class Family(Protocol):
         """A number that changes when the node may send another batch, although its last one is not ordered yet."""
         ...
 
+    def batch_delay_ms(self, parameters: Parameters) -> int:
+        """The longest time for which a transaction waits for others to share its batch."""
+        ...
+
+    @property
+    def is_ordering(self) -> bool:
+        """Whether a block is being agreed on. Streaming batches again would then only add to the load."""
+        ...
+
     def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
         """When to build on this block, for which the engine has asked at ``asked_ms``."""
         ...

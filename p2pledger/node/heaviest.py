@@ -54,6 +54,7 @@ class Heaviest(Family):
     voted_view = None
     batch_wanted_ms = None
     batch_slot = 0
+    is_ordering = False
 
     def __init__(self, home: Home, recovery: Recovery) -> None:
         self._home = home
@@ -90,6 +91,9 @@ class Heaviest(Family):
         return None
 
     # --- pace -----------------------------------------------------------------------------------------------------
+
+    def batch_delay_ms(self, parameters: Parameters) -> int:
+        return parameters.batch_delay_ms
 
     def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
         return asked_ms

@@ -59,7 +59,8 @@ _STALL_MS: Final = 1_000
 _STALL_CAP_MS: Final = 30_000
 """Longest such time; it doubles while nothing gets final."""
 _STREAMED_AGAIN: Final = 16
-"""Batches that are streamed again at once."""
+_STREAMED_BY_ALL: Final = 64
+"""Batches that one node streams again at once, and that all validators together do."""
 _CHECKED_AT_ONCE: Final = 32
 """Transactions that wait for no others to be checked with them."""
 _CHECKED_BYTES: Final = 1_048_576
@@ -140,7 +141,7 @@ class Intake:
         yield self._check_due_ms
         oldest_ms = self.desk.mempool.oldest_ms
         if oldest_ms is not None and self._lane_has_room():
-            delayed_ms = oldest_ms + self._parameters.batch_delay_ms
+            delayed_ms = oldest_ms + self._family.batch_delay_ms(self._parameters)
             yield delayed_ms
             wanted_ms = self._family.batch_wanted_ms
             if wanted_ms is not None and self._out.now_ms < wanted_ms < delayed_ms:
@@ -157,9 +158,11 @@ class Intake:
             return
         self._moved_ms = self._out.now_ms
         self._stall_ms = min(2 * self._stall_ms, _STALL_CAP_MS)
+        if self._family.is_ordering:
+            return
         passed_over = self._family.under_way() | self._early()
         waiting = (held for held in self.pool.open.values() if held.digest not in passed_over)
-        for held in islice(waiting, _STREAMED_AGAIN):
+        for held in islice(waiting, max(1, min(_STREAMED_AGAIN, _STREAMED_BY_ALL // len(self._family.validators)))):
             self._out.put(StreamBatch(held.digest, held.data))
 
     def _may_stall(self) -> bool:
@@ -304,7 +307,7 @@ class Intake:
         oldest_ms = mempool.oldest_ms
         closed = False
         while oldest_ms is not None and self._lane_has_room():
-            due = mempool.fills_batch or now_ms >= oldest_ms + self._parameters.batch_delay_ms
+            due = mempool.fills_batch or now_ms >= oldest_ms + self._family.batch_delay_ms(self._parameters)
             if not due and (self.desk.is_checking or self._is_too_early() or self._own_batch_waits()):
                 break
             transactions, segments = mempool.take_batch(now_ms)

@@ -36,6 +36,8 @@ from p2pledger.primitives.faults import Faults
 
 __all__ = ["Voting"]
 
+MANY_VALIDATORS: Final = 16
+"""From this many validators on, a node avoids messages to everybody even at the price of latency."""
 _UNDER_WAY_MS: Final = 6
 """What a batch may take until the next leader has checked it. (Half of the block interval where that is less.)"""
 _MOST_CLOSING: Final = 64
@@ -108,6 +110,16 @@ class Voting(Family):
     def batch_slot(self) -> int:
         """A node that enters a view writes to the next leader anyway."""
         return self.engine.view
+
+    def batch_delay_ms(self, parameters: Parameters) -> int:
+        """Every node handles every batch. So each of many validators makes one in a view, or it would slow them all."""
+        if len(self.validators) < MANY_VALIDATORS:
+            return parameters.batch_delay_ms
+        return max(parameters.batch_delay_ms, parameters.view_timeout_cap_ms)
+
+    @property
+    def is_ordering(self) -> bool:
+        return self.engine.is_ordering
 
     def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
         """Never longer than the interval: the parent's proposer may have a clock that is ahead."""

@@ -226,6 +226,11 @@ class Simplex(Engine):
         held = self._rounds.get(self._view)
         return None if held is None or held.proposal is None else held.proposal.block
 
+    @property
+    def is_ordering(self) -> bool:
+        """Whether a block is being agreed on, so that the other validators have work too."""
+        return self._rounds.unfinished or self.proposed is not None
+
     def succeed(self, validators: Validators, last_height: int | None) -> Simplex:
         """The engine of the next epoch, not started yet. It knows what this one kept for it.
 
@@ -619,6 +624,8 @@ class Simplex(Engine):
         """[P4] Keeps a valid certificate, passes it on, and goes where it leads. No ``sender``: counted here."""
         view, kind = certificate.view, certificate.kind
         self._moved_ms = self._now_ms
+        if self._overlaps and view >= self._view and self._work_since_ms is not None:
+            self._pace.view_ended(self._now_ms - self._view_began_ms())
         self._records.append(
             CertificateRecord(int(kind), certificate.epoch, view, certificate.block, certificate.encode())
         )

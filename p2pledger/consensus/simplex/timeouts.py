@@ -1,8 +1,9 @@
 """The adaptive view timeout, and the intervals between resends.
 
-normal            base                                        the paper's 3 Delta
-in a row nullified  doubled for each view, up to the cap      back to base with the next finalisation
-nothing to wait for a tenth, at least 50 ms                   the leader is dead, or its proposal invalid
+normal                  base                                  the paper's 3 Delta
+nullified in a row      doubled for each view, up to the cap  back to base with the next finalisation
+slow overlapping views  five times their length               four times the base at most
+nothing to wait for     a tenth, at least 50 ms               the leader is dead, or its proposal invalid
 """
 
 from __future__ import annotations
@@ -12,15 +13,14 @@ from typing import Final
 __all__ = ["Pace"]
 
 _QUICK_TIMEOUT_LEAST_MS: Final = 50
+_MAX_STRETCH: Final = 4
 
 
 class Pace:
     """Timeouts in milliseconds, and which leaders are taken for dead (``silent``: signers)."""
 
-    __slots__ = ("_base_ms", "_cap_ms", "_nullified_streak", "interval_ms", "share_ms", "silent", "timeout_ms")
-
     def __init__(self, base_ms: int, cap_ms: int) -> None:
-        self._base_ms = base_ms
+        self._base_ms = self._stretched_ms = base_ms
         self._cap_ms = cap_ms
         self._nullified_streak = 0
         self.timeout_ms = self._doubled_ms()
@@ -45,6 +45,18 @@ class Pace:
         """Growing, up to a quarter of the cap."""
         return min(self.interval_ms << min(resends, 32), max(self.interval_ms, self._cap_ms // 4))
 
+    def view_ended(self, duration_ms: int) -> None:
+        """[D] Stretch all timers while views are slow, and let them shrink again gradually.
+
+        A timer that fires starts n * n messages. With many validators these slow down the next view, whose timers would
+        then fire too. The bound keeps faulty leaders from stretching the timeout at will.
+        """
+        longest_ms = min(_MAX_STRETCH * self._base_ms, self._cap_ms)
+        self._stretched_ms = max(self._base_ms, min(5 * duration_ms, longest_ms), self._stretched_ms * 7 // 8)
+        self.timeout_ms = self._doubled_ms()
+        self.interval_ms = max(1, self._stretched_ms // 2)
+        self.share_ms = max(1, self._stretched_ms // 8)
+
     def finalised(self) -> None:
         self._nullified_streak = 0
         self.timeout_ms = self._doubled_ms()
@@ -58,4 +70,4 @@ class Pace:
             self.silent.add(leader)
 
     def _doubled_ms(self) -> int:
-        return min(self._base_ms << min(self._nullified_streak, 32), self._cap_ms)
+        return min(max(self._base_ms << min(self._nullified_streak, 32), self._stretched_ms), self._cap_ms)
