@@ -301,8 +301,8 @@ def main() -> int:
     add("--rounds", type=int, default=3)
     add("--rates", nargs="+", type=int, default=[100, 500], help="trades a second, for latency and stages")
     add("--seconds", type=float, default=6.0, help=f"of each run, including {_WARMUP_S:g} of warm-up")
-    add("--overload", nargs="+", type=int, default=[28_000], help="trades offered a second; the best result counts")
-    add("--overload-seconds", type=float, default=3.5, help="including one second of warm-up")
+    add("--overload", nargs="+", type=int, default=[16_000], help="trades offered a second; the best result counts")
+    add("--overload-seconds", type=float, default=9.0, help="including one second of warm-up")
     add("--out", type=Path, default=Path("p2pledger-bench") / "against-release")
     options = parser.parse_args()
     if options.rounds < 1 or options.name in (OURS, PEER):

@@ -25,7 +25,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
-from p2pledger.primitives.chain.parameters import NEW_BLOCK_INTERVAL_MS, Parameters
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, account_of_key
@@ -43,6 +43,8 @@ __all__ = [
 
 STAKED: Final = ("pos", "dpos")
 """Engines under which stake decides who writes blocks."""
+_BLOCK_INTERVAL_MS: Final = 5
+"""A view of Simplex seldom takes less, so the load sets the pace."""
 _BLOCK_MS: Final = 500
 _POS_SLOT_MS: Final = 100
 _BATCH_DELAY_MS: Final = 200
@@ -89,7 +91,7 @@ def development_parameters(
     """``difficulty``: the hashes that the first blocks of proof of work take."""
     parameters = Parameters()
     if engine == "simplex":
-        parameters = replace(parameters, block_interval_ms=NEW_BLOCK_INTERVAL_MS)
+        parameters = replace(parameters, block_interval_ms=_BLOCK_INTERVAL_MS)
     else:
         parameters = replace(
             parameters,

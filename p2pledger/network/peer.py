@@ -4,10 +4,9 @@ Around the node it keeps
 
 * **sessions** with other nodes, one for each key at most, and any number of clients. Who is let in depends on the
   profile (``admission.py``);
-* **gossip**: own batches are streamed to all nodes at once, and votes, proposals and certificates likewise. In a small
-  network everybody is connected with everybody; nothing is relayed, so nothing comes twice by design. Where nodes have
-  fewer sessions (``degree``) all this is relayed along a mesh (``relay.py``), and a node may find whom to have sessions
-  with by itself (``discovery.py``);
+* **gossip**: batches, votes, proposals and certificates go to all nodes, directly or through a leader (``routes.py``).
+  In a small network everybody is connected with everybody. Where nodes have fewer sessions (``degree``) all this is
+  relayed along a mesh (``relay.py``), and a node may find its peers by itself (``discovery.py``);
 * **batches** that a block names and that did not come: they are fetched (``fetch.py``);
 * **clients**: submissions, notifications, and questions (``queries.py``).
 

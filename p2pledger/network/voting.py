@@ -1,4 +1,4 @@
-"""Nodes that vote (simplex): votes, proposals and certificates go to everybody, and every height can be proved.
+"""Nodes that vote (simplex): proposals and certificates go to everybody, and every height can be proved.
 
 * A block comes as its leader's proposal. One that a certificate names and that did not come is **fetched** from those
   who have signed (``fetch.py``).

@@ -4,8 +4,8 @@ Both ways end in the pool of held batches, from which blocks are made:
 
 1. What clients hand in waits until form and signatures are checked, and then in the mempool. One check at a time goes
    over everything that waits: under load the checks grow and their overhead does not.
-2. The mempool is cut into batches, as late as they can still get into the next block. An own batch is streamed to all
-   validators at once, ahead of any ordering, and made durable.
+2. The mempool is cut into batches, as late as they can still get into the next block. An own batch is sent off at once,
+   ahead of any ordering, and made durable.
 3. A batch of another maker is checked whole, held, and made durable. Each maker has a lane; what exceeds it is dropped,
    unless a block needs it.
 
@@ -299,9 +299,9 @@ class Intake:
         """Cut the mempool into batches. True if one was made.
 
         While no own batch waits to be ordered: as soon as the next block could take it, so a lone trade loses no time,
-        and what comes while the last block is being agreed upon travels together, and as late as it may. Otherwise when
-        that one is ordered, when a whole batch is waiting, or after ``batch_delay_ms``: under load batches grow and
-        their number does not. What is being checked comes along.
+        and what comes while the last block is being agreed upon travels together, and as late as it may. Otherwise in
+        the next view, when a whole batch is waiting, or after ``batch_delay_ms``: under load batches grow and their
+        number does not. What is being checked comes along.
         """
         now_ms, mempool = self._out.now_ms, self.desk.mempool
         oldest_ms = mempool.oldest_ms

@@ -39,8 +39,9 @@ _MOST_TRIALS: Final = 16_384
 class Disk:
     """Made inside Trio, left by ``with``. One commit at a time."""
 
-    def __init__(self, now_s: Callable[[], float] | None = None) -> None:
-        self._now_s = now_s or self._unqueued_s
+    def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
+        """With the real clock, time spent waiting for a processor does not count against the disk."""
+        self._now_s = self._unqueued_s if now_s is perf_counter else now_s
         self._schedstat: int | None = None
         self.thread = JobThread("disk")
         """For the commits that ``commit_inline`` declines."""

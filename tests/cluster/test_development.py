@@ -41,9 +41,10 @@ def test_under_dpos_members_delegate_in_turn() -> None:
     assert max(map(by_delegate.count, by_delegate)) - min(map(by_delegate.count, by_delegate)) <= 1
 
 
-def test_the_default_network_is_what_it_was() -> None:
+def test_the_default_network_has_the_default_parameters_and_a_quick_pace() -> None:
     genesis = Consortium.make(4, seed=7).genesis
-    assert (genesis.profile, genesis.engine, genesis.parameters) == ("consortium", "simplex", Parameters())
+    assert (genesis.profile, genesis.engine) == ("consortium", "simplex")
+    assert genesis.parameters == Parameters(block_interval_ms=5)
     assert genesis.money == genesis.stakes == ()
 
 

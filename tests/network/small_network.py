@@ -29,6 +29,7 @@ from p2pledger.network.effects import (
     TimerFired,
 )
 from p2pledger.network.peer import Peer
+from p2pledger.network.routes import Routing
 from p2pledger.node.archive import Recovery
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
@@ -185,6 +186,7 @@ class SmallNetwork:
     wire_versions: dict[int, int] = field(default_factory=dict)
     """By node; 1 if it is not named, so that its votes and batches go to everybody."""
     delay_ms: int = 1
+    routing: Routing | None = None
 
     def __post_init__(self) -> None:
         size = self.size
@@ -215,7 +217,8 @@ class SmallNetwork:
 
     def _make(self, number: int, recovery: Recovery | None = None) -> Peer:
         name, disk = f"v{number}", self.disks[number]
-        return Peer(self.genesis, NODE_KEYS[number], name=name, archive=disk, recovery=recovery, degree=self.degree)
+        options = {"recovery": recovery, "degree": self.degree, "routing": self.routing}
+        return Peer(self.genesis, NODE_KEYS[number], name=name, archive=disk, **options)
 
     def _neighbours(self, number: int) -> list[int]:
         everybody = [other for other in range(self.size) if other != number]

@@ -26,15 +26,20 @@ one proposal in a view that it leads (its proposal is its notarise vote).
 view v, of any kind, leads into v + 1 wherever the node was. One honest leader whose proposal reaches everybody in time
 is enough for finality. Lost messages are made good by resending, late nodes by asking.
 
-**Collected votes.** [D] In the paper every vote goes to everybody. Here a node may send it to one *collector*, who
-broadcasts the certificate: notarise votes of view v to the leader of v + 1, finalise votes to the leader of v + 2.
-While blocks follow each other a validator then gets one write in a view, and answers with one:
+**Collected votes.** [D] In the paper every vote goes to everybody. Here a node may send it to one *collector*, the
+leader of the next view, who broadcasts the certificate. That leader proposes when its parent is final:
+
+    leader of v      -- finalisation(v - 1), proposal(v) -->  everybody  -- notarise(v) -->  leader of v + 1
+    leader of v + 1  -- notarisation(v) ------------------->  everybody  -- finalise(v) -->  leader of v + 1
+
+If views *overlap* it proposes at once, and the finalise votes go one leader further. A validator then gets one write in
+a view, and answers with one:
 
     leader of v + 1  -- finalisation(v - 1), notarisation(v), proposal(v + 1) -->  everybody
     everybody        -- finalise(v), notarise(v + 1) ---------------------------->  leader of v + 2
 
-Only the route of a vote changes, so safety is not affected. Without a certificate after half a timeout the votes are
-resent to everybody, as in the paper. The node names the collectors (``set_collectors``).
+Only routes and timing change, so safety is not affected. Without a certificate after half a timeout the votes are
+resent to everybody, as in the paper. The node chooses among these ways (``set_collectors``).
 
 **Work.** Timers run and messages are resent only while there is work: the node says that it has some, a notarised
 block is not final yet, somebody proposed in this view, or more than f validators want to leave it. Without work the

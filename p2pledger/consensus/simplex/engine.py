@@ -49,7 +49,7 @@ from p2pledger.consensus.simplex.tree import Tree
 from p2pledger.consensus.tally import certificate_fault, valid_votes
 from p2pledger.primitives.chain.activation import may_exist
 from p2pledger.primitives.chain.blocks import Block, Header
-from p2pledger.primitives.chain.records import CertificateRecord, Record, VoteRecord
+from p2pledger.primitives.chain.records import CertificateRecord, Record, VoteRecord, must_be_durable
 from p2pledger.primitives.chain.validators import Validators, faulty_of
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.faults import NO_FAULTS, Faults
@@ -110,6 +110,8 @@ class Simplex(Engine):
         self._now_ms = 0
         self._out: list[Effect] = []
         self._records: list[Record] = []
+        self._ahead: list[Effect] = []
+        """Effects that go before the records of this step."""
         self.counters: Counter[str] = Counter()
         """What was ignored, by reason."""
 
@@ -317,11 +319,11 @@ class Simplex(Engine):
         if not self._ended:
             self._ask_for_what_is_missing()
         self._set_timer()
-        effects, records = self._out, self._records
-        self._out, self._records = [], []
-        # One group of records, ahead of all messages of the step: earlier than needed does no harm, and it is one
+        ahead, effects, records = self._ahead, self._out, self._records
+        self._ahead, self._out, self._records = [], [], []
+        # One group of records, ahead of the other messages: earlier than needed does no harm, and it is one
         # write to the disk instead of several.
-        return (Persist(tuple(records)), *effects) if records else tuple(effects)
+        return (*ahead, Persist(tuple(records)), *effects) if records else (*ahead, *effects)
 
     # --- restart ----------------------------------------------------------------------------------------------------
 
@@ -636,7 +638,8 @@ class Simplex(Engine):
         if self._announces and not sender:
             if self._signer in [self._validators.leader(view + later) for later in _COLLECTED_IN[kind]]:
                 is_collected = True
-                self._out.append(Broadcast(certificate))
+                # It need not wait for the disk, unless it may hold a vote that was signed in this step.
+                (self._out if must_be_durable(self._records) else self._ahead).append(Broadcast(certificate))
         if kind is VoteKind.FINALISE:
             # [P5] All before it is superseded. Back to the base timeout.
             self._share_later(certificate, is_collected=is_collected)

@@ -22,7 +22,7 @@ class Pace:
     def __init__(self, base_ms: int, cap_ms: int) -> None:
         self._base_ms = self._stretched_ms = base_ms
         self._cap_ms = cap_ms
-        self._nullified_streak = 0
+        self._nullified_streak = self._last_view_ms = 0
         self.timeout_ms = self._doubled_ms()
         """[P2] The paper's 3 Delta; [D] doubled for each view nullified in a row, up to the cap."""
         self.interval_ms = max(1, base_ms // 2)
@@ -49,8 +49,10 @@ class Pace:
         """[D] Stretch all timers while views are slow, and let them shrink again gradually.
 
         A timer that fires starts n * n messages. With many validators these slow down the next view, whose timers would
-        then fire too. The bound keeps faulty leaders from stretching the timeout at will.
+        then fire too. The bound keeps faulty leaders from stretching the timeout at will. A single slow view
+        does not count: its collector may be dead, and the next view has to time out promptly then.
         """
+        duration_ms, self._last_view_ms = min(duration_ms, self._last_view_ms), duration_ms
         longest_ms = min(_MAX_STRETCH * self._base_ms, self._cap_ms)
         self._stretched_ms = max(self._base_ms, min(5 * duration_ms, longest_ms), self._stretched_ms * 7 // 8)
         self.timeout_ms = self._doubled_ms()

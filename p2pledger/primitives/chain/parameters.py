@@ -21,8 +21,6 @@ BATCH_OVERHEAD_BYTES: Final = 160
 MAY_BE_ZERO: Final = frozenset({"least_fee", "block_reward", "halving_blocks"})
 MOST_BLOCK_BATCHES: Final = 1_900
 """A block of more digests cannot be decoded (``blocks.py``)."""
-NEW_BLOCK_INTERVAL_MS: Final = 5
-"""``block_interval_ms`` of newly founded Simplex networks. A view seldom takes less, so the load sets the pace."""
 
 _MOST_EPOCH_SLOTS: Final = 16_384
 _BOUNDS: Final = (
@@ -64,7 +62,7 @@ class Parameters:
     batch_delay_ms: int = 30
     """How long a node collects transactions at most while a batch of its own waits to be ordered."""
     block_interval_ms: int = 20
-    """The least time between a block and its parent, so that small blocks do not eat the machine."""
+    """The least time between a block and its parent. Development clusters of Simplex have 5."""
     drop_after_heights: int = 2_000
     """A batch that is not ordered by then may be dropped, if it is also older than drop_after_ms."""
     drop_after_ms: int = 120_000
