@@ -71,7 +71,7 @@ class VotingTalk(Talk):
             case ProposalMessage(block, vote):
                 proposal = consensus.Proposal(Block.decode(block), Vote.decode(vote))
                 self._node.out.mark(Stage.ARRIVED, proposal.block.id, len(block), is_block=True)
-                self._blocks.got(proposal.block.id)  # Its certificate may have overtaken it.
+                self.show(session, proposal.block)  # Its certificate may have overtaken it.
                 self._tell(consensus.ProposalArrived(sender, proposal))
             case CertificateMessage(data):
                 certificate = self._certificate(data)

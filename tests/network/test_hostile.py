@@ -16,6 +16,7 @@ from p2pledger.node.proposals import Proposals
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import (
     BatchMessage,
+    CertificateMessage,
     Chain,
     ProposalMessage,
     Settled,
@@ -242,3 +243,20 @@ def test_a_piece_of_the_chain_is_bounded_whatever_is_asked_for(
         if isinstance(effect, Send) and isinstance(message := decode_message(effect.payload), Chain)
     ]
     assert len(piece.blocks) == 2
+
+
+def test_a_wanted_block_inside_a_proposal_that_the_engine_ignores_is_taken(network: SmallNetwork) -> None:
+    """Otherwise the signer who is asked first could cancel each fetch, and no other one would ever be asked."""
+    height = network.heights()[0] + 1
+    network.cut = {frozenset((0, other)) for other in (1, 2, 3)}
+    network.submit(1, network.transfer())
+    network.run(3_000)
+    block, certificate = network.disks[1].final_block(height), network.disks[1].finalisation(height)
+    assert block is not None
+    assert certificate is not None
+    network.receive(0, 1, CertificateMessage(certificate).encode())  # Its request for the block is lost.
+    network.cut.clear()
+    far = Vote(0, 1_000_000, VoteKind.NOTARISE, Block.decode(block).id, 0, bytes(64))
+    network.receive(0, 3, ProposalMessage(block, far.encode()).encode())
+    network.run(10)
+    assert network.heights()[0] >= height
