@@ -7,7 +7,7 @@ any mixture of decisions makes progress.
 A small batch takes the same way as the votes. Its maker sends it to the next leader, who sends it to everybody just
 before the proposal that names it. A batch that misses the proposal goes to the following leader. After eight leaders,
 or half a view timeout in an idle network, the maker streams it to everybody. Large batches are always streamed, so that
-they use the maker's uplink and not the leader's.
+they use the maker's uplink and not the leader's. Earlier small ones are then streamed first, to keep their order.
 
 Only peers of wire version 2 collect votes and forward batches. Nodes of version 1 send to everybody, and accept the
 results like any other certificate or batch.
@@ -151,6 +151,7 @@ class Routes:
     def takes(self, digest: bytes, size_bytes: int) -> bool:
         """Return whether a new batch of this node goes through a leader. ``look`` then sends it."""
         if size_bytes + sum(batch.size_bytes for batch in self._own.values()) > self._allowance_bytes:
+            self._send_own_batches(to_all=True)  # The streamed batch would overtake them.
             return False
         self._own[digest] = _OwnBatch(size_bytes)
         self.expect(digest)  # This node may be the leader.
@@ -171,7 +172,7 @@ class Routes:
                 del self._to_forward[digest]
                 host.send_all(BatchMessage(held.data), bulk=True, but=held.columns.maker)
 
-    def _send_own_batches(self) -> None:
+    def _send_own_batches(self, *, to_all: bool = False) -> None:
         node = self._node
         proposed, notarised = node.simplex.proposed, node.chain.ordered(node.tip)
         next_view = node.view + (proposed is not None)
@@ -180,7 +181,7 @@ class Routes:
             if held is not None and digest not in notarised:
                 if proposed is not None and digest in proposed.digests:
                     continue
-                if self._send_to_leaders(batch, held.data, next_view):
+                if not to_all and self._send_to_leaders(batch, held.data, next_view):
                     if batch.due_ms > self._host.now_ms:
                         self.due_ms = min(self.due_ms or batch.due_ms, batch.due_ms)
                     continue
