@@ -199,7 +199,7 @@ class Intake:
         answers, admitted = self.desk.admit_ahead(client, request, checked, self._chain.root, self._out.now_ms)
         self._out.extend(answers)
         if admitted:
-            self._make_batch(admitted, (Segment(client, 0, len(admitted)),))
+            self._make_batches(admitted, (Segment(client, 0, len(admitted)),))
         return True
 
     def _has_room_for(self, transactions: tuple[bytes, ...]) -> bool:
@@ -310,16 +310,19 @@ class Intake:
             due = mempool.fills_batch or now_ms >= oldest_ms + self._family.batch_delay_ms(self._parameters)
             if not due and (self.desk.is_checking or self._is_too_early() or self._own_batch_waits()):
                 break
-            transactions, segments = mempool.take_batch(now_ms)
-            if self._limits.work:
-                columns, _ = core.scan_transactions(transactions, self._network_id, limits_of(self._parameters))
-                for piece in cut(transactions, segments, columns.work(costs_in(self._rules_version)), self._limits):
-                    self._make_batch(*piece)
-            else:
-                self._make_batch(transactions, segments)
+            self._make_batches(*mempool.take_batch(now_ms))
             oldest_ms = mempool.oldest_ms
             closed = True
         return closed
+
+    def _make_batches(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> None:
+        """Make one batch, or several where work is counted: one above ``block_work`` would never be executed."""
+        if not self._limits.work:
+            self._make_batch(transactions, segments)
+            return
+        columns, _ = core.scan_transactions(transactions, self._network_id, limits_of(self._parameters))
+        for piece in cut(transactions, segments, columns.work(costs_in(self._rules_version)), self._limits):
+            self._make_batch(*piece)
 
     def _make_batch(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> None:
         self._sequence += 1

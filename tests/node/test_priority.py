@@ -3,16 +3,19 @@
 from dataclasses import replace
 
 from p2pledger import core
-from p2pledger.ledger.capacity import BlockLimits
+from p2pledger.ledger.capacity import BlockLimits, block_limits
 from p2pledger.node.batches import HeldBatch
 from p2pledger.node.effects import Admitted, StreamBatch, TellFinal
 from p2pledger.node.priority import FastLane, choose
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import sign_batch
+from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
+from p2pledger.primitives.chain.work import LEAST_BLOCK_WORK
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.network.small_network import ACCOUNTS, CLIENT_KEY, NODE_KEYS, SHARE
 from tests.node.test_node import ALONE, CLIENT, FOUR, SEATS, Room
@@ -95,3 +98,22 @@ def test_the_client_of_a_vote_is_told_its_outcome():
     room.wait()
     [told] = room.of(TellFinal)
     assert (told.client, Reason(int.from_bytes(told.codes[:2], "big"))) == (CLIENT, Reason.UNKNOWN_PROPOSAL)
+
+
+def test_a_submission_of_more_work_than_a_block_is_cut_into_batches():
+    voter = Member("v0", Policy.of(CLIENT_KEY.public_key))
+    genesis = replace(ALONE, members=(*ALONE.members, voter), rules=NEWEST_RULES)
+    room = Room(NODE_KEYS[0], genesis)
+
+    def reasons(*transactions):
+        room.asked.clear()
+        room.do(room.node.submit(CLIENT, 7, transactions, room.now_ms))
+        room.wait()
+        return [Reason(code) for told in room.of(TellFinal) for code in told.codes[1::4]]
+
+    option = Option("yes", (SetParameter("block_work", LEAST_BLOCK_WORK).encode(),))
+    limit = Propose(voter.account, bytes(16), "Work", (option,))
+    assert reasons(signed(limit, CastVote(voter.account, limit.id, (1,)), genesis=genesis)) == [Reason.OK]
+    assert block_limits(room.node.final_version).batch_work == LEAST_BLOCK_WORK
+    ballots = [signed(*[VOTE] * 20, salt=salt, genesis=genesis) for salt in range(4)]
+    assert reasons(*ballots) == [Reason.UNKNOWN_PROPOSAL] * 4
