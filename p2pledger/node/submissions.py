@@ -35,6 +35,8 @@ __all__ = ["NO_RULES", "Desk", "HandedIn", "executed_earlier", "rules_among"]
 NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
 _SUBMISSION_BYTES: Final = 64
 """What a submission, and each transaction in it, counts beside its bytes: also what is empty has to be judged."""
+_OF_COPIES: Final = (Reason.DUPLICATE.to_bytes(2, "big"), Reason.BLOCK_FULL.to_bytes(2, "big"))
+"""The codes that a copy of an executed transaction can get. A full block does not look for replays."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,9 +276,9 @@ def rules_among(rules: Mapping[int, str], indexes: Sequence[int]) -> Rules:
 def executed_earlier(columns: core.Columns, codes: bytes, root: Entry) -> dict[int, ReplayRow]:
     """By index, the first outcome of those transactions of a batch that had been executed before."""
     rows: dict[int, ReplayRow] = {}
-    if Reason.DUPLICATE in codes[1::4]:
+    if any(code[1] in codes[1::4] for code in _OF_COPIES):
         for index in range(columns.count):
-            if codes[4 * index : 4 * index + 2] == b"\x00\x03":
+            if codes[4 * index : 4 * index + 2] in _OF_COPIES:
                 row = _remembered(root, columns.valid_until(index), columns.ids[32 * index : 32 * index + 32])
                 if row is not None:
                     rows[index] = row
