@@ -10,6 +10,7 @@ from typing import Any, Final, Generic, Self, TypeVar
 
 import trio
 
+from p2pledger import core
 from p2pledger.api.arguments import checked
 from p2pledger.api.connection import TimedOut
 from p2pledger.api.outcomes import News, Outcome, outcomes_of
@@ -26,7 +27,9 @@ from p2pledger.primitives.chain.messages import (
     Submit,
     Submitted,
 )
+from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.reasons import Reason
 
 __all__ = [
     "MAX_SUBMITTED",
@@ -139,6 +142,8 @@ class Submissions(Questions):
         """Most outcomes that are kept in memory for whoever asks later. Those before them are in the blocks."""
         self._forgotten = range(0)
         """Heights between which the outcomes were told that are kept no more."""
+        self._deferred: OrderedDict[bytes, None] = OrderedDict()
+        """The ids that were told ``block_full`` and have not been handed in again."""
         self._news = trio.Event()
         self._listeners: list[Settlements] = []
         self._followers: list[Progressions] = []
@@ -156,6 +161,8 @@ class Submissions(Questions):
         questions = []
         for group in groups:
             await self._session.wait_queued_below(_QUEUED_BYTES)
+            if self._deferred:
+                self._drop_deferred(group)
             questions.append(self._ask(Submit, group))
         codes: list[int] = []
         retry_after_ms = 0
@@ -166,6 +173,18 @@ class Submissions(Questions):
             codes += answer.codes
             retry_after_ms = max(retry_after_ms, answer.retry_after_ms)
         return Submission(tuple(codes), retry_after_ms)
+
+    def _drop_deferred(self, transactions: Sequence[bytes]) -> None:
+        """Forget ``block_full`` for transactions that are handed in again: it is not the outcome of this attempt."""
+        genesis = self._genesis
+        ids = core.scan_transactions(transactions, genesis.network_id, limits_of(genesis.parameters))[0].ids
+        again = self._deferred.keys() & {ids[at : at + 32] for at in range(0, len(ids), 32)}
+        if again:
+            self._take(set(), {})
+        for identifier in again:
+            del self._deferred[identifier]
+            if identifier in self._outcomes and self._outcomes[identifier].code == Reason.BLOCK_FULL:
+                del self._outcomes[identifier]
 
     def settlements(self) -> Settlements:
         """Outcomes from now on of what this client submits."""
@@ -283,6 +302,10 @@ class Submissions(Questions):
         return True
 
     def _tell_final(self, message: Settled) -> None:
+        if Reason.BLOCK_FULL in message.codes[1::4]:
+            self._deferred.update((each.id, None) for each in outcomes_of(message) if each.code == Reason.BLOCK_FULL)
+            while len(self._deferred) > self.remembered:
+                self._deferred.popitem(last=False)
         self._unread.append(message)
         self._unread_count += len(message.ids) // 32
         while self._unread_count - len(self._unread[0].ids) // 32 >= self.remembered:

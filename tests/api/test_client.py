@@ -462,6 +462,24 @@ async def test_what_is_submitted_is_waited_for_whatever_the_node_has_to_do_first
     ]
 
 
+@pytest.mark.parametrize("is_waited_for", [True, False])
+async def test_block_full_is_not_the_outcome_of_the_next_attempt(mock_clock: MockClock, is_waited_for: bool) -> None:
+    identifier, data = signed(GENESIS, 1, Issue(CASH, BANK, 1))
+    node = FakeNode(keeps_all)
+    async with client_of(node) as client:
+        settlements = client.settlements()
+        await client.submit([data])
+        node.say(Settled(5, 1_000, identifier, bytes([0, Reason.BLOCK_FULL, 255, 255])))
+        await anext(settlements)
+        if is_waited_for:
+            assert (await client.wait_settled([identifier], 1))[identifier].code == Reason.BLOCK_FULL
+        await client.submit([data])
+        node.say(final(6, identifier))
+        assert (await client.wait_settled([identifier], 1))[identifier].ok
+        await client.submit([data])
+        assert (await client.wait_settled([identifier], 1))[identifier].height == 6
+
+
 async def test_what_is_not_final_in_time_may_still_become_so(mock_clock: MockClock) -> None:
     _, data = signed(GENESIS, 1, Issue(CASH, BANK, 1))
     mock_clock.autojump_threshold = 0.05
