@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from p2pledger.network.effects import Send
+from p2pledger.network.effects import Send, SessionClosed
 from p2pledger.network.routes import NEAR_MS, Routing
 from p2pledger.node.voting import MANY_VALIDATORS
 from p2pledger.primitives.chain.messages import BatchForLeader, CertificateMessage, Pong, Settled, decode_message
@@ -187,3 +187,12 @@ def test_a_batch_that_leaders_pass_over_is_streamed_to_everybody():
     maker = leader_after(network, 3)
     drop(network, maker, BatchForLeader)
     assert latency_ms(network, maker, limit_ms=2_000) <= TIMEOUT_MS // 2 + 6
+
+
+def test_a_cut_link_costs_half_a_timeout_once_and_not_in_every_rotation():
+    network = resting()
+    network.cut.add(frozenset((0, 1)))
+    network.step(0, SessionClosed(1))
+    network.step(1, SessionClosed(0))
+    latencies_ms = [latency_ms(network, 2 + trade % 2, limit_ms=3_000) for trade in range(12)]
+    assert sum(each_ms >= TIMEOUT_MS // 2 for each_ms in latencies_ms) <= 2, latencies_ms

@@ -61,6 +61,8 @@ __all__ = ["Simplex"]
 _RESENT_FINALISE_VOTES: Final = 4
 _ANSWERED_CERTIFICATES: Final = 64
 _ASKED_VIEWS: Final = 64
+_FALLBACK_VIEWS: Final = 256
+"""[D] Views without collectors after a resend. Among few validators a cut link fails a collector in each rotation."""
 _COLLECTED_IN: Final = {VoteKind.NOTARISE: (1,), VoteKind.NULLIFY: (), VoteKind.FINALISE: (1, 2)}
 """[D] The leaders of the views so many later collect the votes of a kind."""
 
@@ -153,6 +155,7 @@ class Simplex(Engine):
         self._helped_ms: dict[bytes, int] = {}
         self._collectors: frozenset[bytes] = frozenset()
         self._announces = self._overlaps = False
+        self._collects_from_view = 0
 
         self._recover(recovered)
 
@@ -218,6 +221,8 @@ class Simplex(Engine):
 
     def collector(self, view: int) -> bytes | None:
         """Return the key of a view's leader, unless it cannot collect or is taken for dead."""
+        if view < self._collects_from_view:
+            return None
         leader = self._validators.leader(view)
         key = self._validators.members[leader].key
         return key if key in self._collectors and leader not in self._pace.silent else None
@@ -601,6 +606,8 @@ class Simplex(Engine):
         if self._resend_at_ms is not None and self._now_ms >= self._resend_at_ms:
             self._resends += 1
             self._resend_at_ms = None
+            if not self._overlaps:
+                self._collects_from_view = self._view + _FALLBACK_VIEWS
             self._resend()
             self._certificates_asked = None
             self._blocks_asked.clear()
@@ -773,7 +780,7 @@ class Simplex(Engine):
         due = self._now_ms >= self._build_at_ms()
         if not due and (not self._node_has_work or held.build_declined_ms is not None):
             return False
-        if not due and self._collectors and not self._overlaps and self._rounds.unfinished:
+        if not due and self._rounds.unfinished and not self._overlaps and self.collector(self._view) is not None:
             # [D] The finalise votes are on their way here, and their certificate can leave with the proposal.
             return False
         needed = due and (self._rounds.unfinished or not self._node_has_work)
