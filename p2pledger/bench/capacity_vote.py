@@ -4,20 +4,17 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from dataclasses import fields
 from typing import Final
 
 import trio
 
 from p2pledger.cluster.local import Cluster
-from p2pledger.ledger.parameters_in_force import CapacityTerms
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.schema.forms import Operation
 
-VOTED_ONLY: Final = frozenset(item.name for item in fields(CapacityTerms))
 _PATIENCE_S: Final = 120.0
 
 

@@ -24,7 +24,7 @@ from typing import Any, Final, Self
 
 import trio
 
-from p2pledger.bench.capacity_vote import VOTED_ONLY, put_in_force, terms_to_vote
+from p2pledger.bench.capacity_vote import put_in_force, terms_to_vote
 from p2pledger.bench.credit import CreditDesk
 from p2pledger.bench.histogram import Histogram
 from p2pledger.bench.instructions import ThousandLegs
@@ -54,7 +54,7 @@ from p2pledger.network.topology import Topology
 from p2pledger.network.tracing import Timelines
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import ENGINES
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggestion
 from p2pledger.server.tracing import TRACE_FILE, clock_us, read_trace

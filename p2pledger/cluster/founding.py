@@ -20,7 +20,7 @@ from p2pledger.cluster.cards import Card, cards_in, read_small, read_toml, requi
 from p2pledger.cluster.development import STAKED, chosen
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import Parameters, refuse_voted_only
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
@@ -65,6 +65,10 @@ class Founding:
             if type(value) is not kind or not fits:
                 wanted = "a text in one line" if kind is str else "a whole number that is not negative"
                 raise BadConfiguration(f"{name} is missing" if value is None else f"{name} must be {wanted}")
+        try:
+            refuse_voted_only(parameters)
+        except InvalidInput as error:
+            raise BadConfiguration(error.what, hint=error.hint) from None
         require_known(parameters, asdict(Parameters()), "parameter")
         profile, engine = chosen(head.get("profile", ""), head.get("engine", ""))
         usual = Parameters(least_fee=1, block_reward=1_000) if profile == "public" else Parameters()

@@ -1,5 +1,6 @@
 """``--set NAME=VALUE`` and numeric options at the ends of their ranges."""
 
+from dataclasses import fields
 from pathlib import Path
 
 import pytest
@@ -7,7 +8,11 @@ import pytest
 from p2pledger.bench.results import Results
 from p2pledger.bench.settlement_run import Plan
 from p2pledger.cluster.consortium import load_genesis
+from p2pledger.cluster.founding import Founding
 from p2pledger.demo.run import Settings
+from p2pledger.ledger.parameters_in_force import CapacityTerms
+from p2pledger.primitives.chain.parameters import VOTED_ONLY
+from p2pledger.primitives.errors import BadConfiguration
 from tests.cli.commands import Command
 
 
@@ -38,6 +43,10 @@ def test_a_bad_setting_is_refused_by_name(
     [
         ("bench capacity --set block_bytes=1000000", "sets block_bytes itself"),
         ("demo --scenario joint_bond_ledger --set batch_delay_ms=5", "a scenario says itself what runs"),
+        ("cluster up --no-explorer --set block_work=500000", "only a vote can set block_work"),
+        ("demo --set elastic=1", "proposal make --set elastic=VALUE"),
+        ("sim predict --set block_work=500000", "only a vote can set block_work"),
+        ("tune --rate 50 --objective 200 -n 41", "less than or equal to 40"),
         ("demo --rate 1e6 --seconds 1e6", "does not fit into this machine's memory"),
         ("bench finality --rates 1000000000000", "does not fit into this machine's memory"),
         ("bench finality --arrivals burst:1,1000000000000", "does not fit into this machine's memory"),
@@ -61,6 +70,12 @@ def test_a_network_that_would_take_days_is_refused(p2pledger: Command, engine, n
     assert done.code == 3
     assert "more than a day" in done.talk
     assert name in done.talk
+
+
+def test_founders_are_told_which_parameters_need_a_vote():
+    assert {item.name for item in fields(CapacityTerms)} == VOTED_ONLY
+    with pytest.raises(BadConfiguration, match="only a vote can set block_work"):
+        Founding.make({"name": "bonds", "time_ms": 0}, {"block_work": 500_000}, ())
 
 
 def test_trades_that_are_signed_ahead_outlast_a_long_run():

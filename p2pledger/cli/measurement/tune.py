@@ -22,7 +22,9 @@ def tune(
     budget: Annotated[float, typer.Option("--budget", metavar="SECONDS", help="The longest that it may take.")] = 600.0,
     workload: Annotated[str, typer.Option("--workload", metavar="NAME", help="As for 'bench finality'.")] = "dvp",
     arrivals: Annotated[str, typer.Option("--arrivals", help="poisson or fixed.")] = "poisson",
-    validators: Annotated[int, typer.Option("--validators", "-n", min=1, help="Validators, each a process.")] = 4,
+    validators: Annotated[
+        int, typer.Option("--validators", "-n", min=1, max=40, help="Validators, each a process.")
+    ] = 4,
     network: NetworkOption = None,
     set_options: SetOption = None,
     by: Annotated[str, typer.Option("--by", metavar="MEMBER", help="The member in the printed proposal.")] = "CCDC",

@@ -5,7 +5,7 @@ Each has an identifier in table PARAMETERS. The limits nest: a transaction fits 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, fields, replace
 from functools import lru_cache
 from typing import Final
@@ -21,6 +21,19 @@ BATCH_OVERHEAD_BYTES: Final = 160
 MAY_BE_ZERO: Final = frozenset({"least_fee", "block_reward", "halving_blocks"})
 MOST_BLOCK_BATCHES: Final = 1_900
 """A block of more digests cannot be decoded (``blocks.py``)."""
+VOTED_ONLY: Final = frozenset(
+    {
+        "block_work",
+        "elastic",
+        "elastic_min_bytes",
+        "elastic_max_bytes",
+        "elastic_step_bytes",
+        "elastic_lower_percent",
+        "latency_objective_ms",
+        "latency_band_ms",
+    }
+)
+"""The parameters that no genesis has: the fields of the ledger's ``CapacityTerms``."""
 
 _MOST_EPOCH_SLOTS: Final = 16_384
 _BOUNDS: Final = (
@@ -125,6 +138,7 @@ class Parameters:
 
     def overridden(self, overrides: Mapping[str, int]) -> Parameters:
         """Return a copy with other values. Raise InvalidInput for an unknown name, BadConfiguration as ``check``."""
+        refuse_voted_only(overrides)
         known = [item.name for item in fields(self)]
         for name in overrides:
             if name not in known:
@@ -135,6 +149,17 @@ class Parameters:
 
     def values(self) -> tuple[int, ...]:
         return tuple(getattr(self, item.name) for item in fields(self))
+
+
+def refuse_voted_only(names: Iterable[str]) -> None:
+    """Raise InvalidInput for a parameter that exists, but cannot stand in a genesis."""
+    for name in names:
+        if name in VOTED_ONLY:
+            raise InvalidInput(
+                f"only a vote can set {name}: a genesis does not have it",
+                hint=f"On a running network: p2pledger proposal make --set {name}=VALUE (docs/operating/capacity.md)",
+                code="usage",
+            )
 
 
 @lru_cache(maxsize=16)
