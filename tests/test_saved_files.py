@@ -105,7 +105,6 @@ READ_THEMSELVES = {
     "bench/core.py": "/proc",
     "bench/machine.py": "/proc",
     "cluster/directory.py": "/proc",
-    "server/tracing.py": "a trace, which only nodes write",
     "web/launcher.py": "the address of the explorer, which only a cluster writes",
 }
 """Who reads texts in another way, and which."""

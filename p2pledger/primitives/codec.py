@@ -2,7 +2,9 @@
 
 Values are unsigned 64-bit integers, bytes, text, arrays (tuples), None and booleans. The encoder writes shortest forms
 and the decoder refuses all others, so there is no second way to write anything that is hashed, signed or stored
-(docs/reference/protocol/encoding.md). Both run in the core.
+(docs/reference/protocol/encoding.md). Both run in the core. Their errors are raised anew, outside the ``except``
+clause: they follow from the value alone, whereas an error from within the core stops a node that executes a block
+(``ledger/containment.py``).
 
 Transactions in batches never come through here: the core scans them (``core.scan_batch``).
 """
@@ -27,7 +29,11 @@ U64_MAX: Final = 2**64 - 1
 
 def encode(value: Value) -> bytes:
     """The canonical encoding of ``value``. TypeError or ValueError for a value outside the allowed types."""
-    return core.encode_value(value)
+    try:
+        return core.encode_value(value)
+    except (TypeError, ValueError) as error:
+        kind, why = TypeError if isinstance(error, TypeError) else ValueError, str(error)
+    raise kind(why)
 
 
 def decode(data: bytes | memoryview, *, limit_bytes: int, what: str) -> Value:
@@ -41,7 +47,8 @@ def decode(data: bytes | memoryview, *, limit_bytes: int, what: str) -> Value:
     try:
         return core.decode_value(data)
     except ValueError as error:
-        raise PeerFault(f"{what} is not canonical MessagePack", why=str(error), code="malformed") from None
+        why = str(error)
+    raise PeerFault(f"{what} is not canonical MessagePack", why=why, code="malformed")
 
 
 def decode_own(data: bytes, *, what: str) -> Value:

@@ -9,10 +9,12 @@ import pytest
 
 from p2pledger import _reference, core, ledger
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.containment import has_local_cause
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.overview.views import view
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import BrokenState, Holding, Native, Party, Table, holding_key
+from p2pledger.primitives import codec
 from p2pledger.primitives.chain.transactions import Issue, Transaction, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, PeerFault
@@ -212,3 +214,19 @@ def test_a_python_with_other_limits_executes_no_block():
             world.block()
     finally:
         sys.set_int_max_str_digits(limit)
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda: codec.encode(2**64),
+        lambda: codec.encode(1.5),
+        lambda: codec.decode(b"\xcc\x01", limit_bytes=9, what="it"),
+    ],
+    ids=["too large", "wrong type", "not canonical"],
+)
+def test_a_value_that_the_codec_refuses_does_not_count_as_a_fault_of_the_core(call):
+    """Otherwise a transaction with malformed bytes inside would stop every node."""
+    with pytest.raises((ValueError, TypeError, PeerFault)) as caught:
+        call()
+    assert not has_local_cause(caught.value)

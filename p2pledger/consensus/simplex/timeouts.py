@@ -19,6 +19,18 @@ _MAX_STRETCH: Final = 4
 class Pace:
     """Timeouts in milliseconds, and which leaders are taken for dead (``silent``: signers)."""
 
+    __slots__ = (
+        "_base_ms",
+        "_cap_ms",
+        "_last_view_ms",
+        "_nullified_streak",
+        "_stretched_ms",
+        "interval_ms",
+        "share_ms",
+        "silent",
+        "timeout_ms",
+    )
+
     def __init__(self, base_ms: int, cap_ms: int) -> None:
         self._base_ms = self._stretched_ms = base_ms
         self._cap_ms = cap_ms
