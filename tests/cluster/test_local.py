@@ -253,7 +253,7 @@ async def test_a_node_that_dies_while_the_ledger_is_opened_says_why(
 ) -> None:
     """A full disk is what does it; here the node is killed, and its log told before what a full disk makes it tell."""
 
-    async def dies(cluster: Cluster, *arguments: object) -> None:
+    async def dies(cluster: Cluster, *arguments: object, **options: object) -> None:
         node = cluster.node("CCDC")
         with node.log.open("a") as log:
             log.write('{"level": "critical", "event": "stopped", "sentence": "the disk is full"}\n')

@@ -103,9 +103,12 @@ async def test_an_error_is_raised_whoever_commits(watch: Watch, before: int) -> 
 @pytest.mark.skipif(not Path("/proc/thread-self/schedstat").exists(), reason="no scheduler statistics")
 @pytest.mark.parametrize(("queued_s", "inline"), [(0.099, 12), (0.0, 1)])
 async def test_waiting_for_a_processor_is_not_held_against_the_disk(watch, monkeypatch, queued_s, inline) -> None:
-    monkeypatch.setattr("p2pledger.server.disk.perf_counter", lambda: watch.now_s)
+    def real_clock():
+        return watch.now_s
+
+    monkeypatch.setattr("p2pledger.server.disk.perf_counter", real_clock)
     monkeypatch.setattr(os, "pread", lambda *_: b"1 %d 1\n" % (len(watch.threads) * queued_s * 1e9))
-    with Disk() as disk:
+    with Disk(real_clock) as disk:
         for _ in range(20):
             await disk.run(partial(watch.commit, 0.1), SMALL)
     assert disk.at_once == inline
