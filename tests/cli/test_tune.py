@@ -55,7 +55,7 @@ def test_it_reports_in_words_in_json_and_on_a_page(tune, p2pledger):
         ("--objective 1e18", 2, "at most"),
         ("--percentile 0.99", 2, "at least 50 and below 100"),
         ("--percentile 100", 2, "at least 50 and below 100"),
-        ("-n 41", 2, "41 validators are not possible"),
+        ("-n 41", 2, "less than or equal to 40"),
         ("--arrivals burst", 2, "poisson or fixed"),
         ("--workload dvpp", 2, "Did you mean dvp?"),
         ("--network missing.toml", 2, "cannot be read"),
