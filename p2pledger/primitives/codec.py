@@ -32,8 +32,8 @@ def encode(value: Value) -> bytes:
     try:
         return core.encode_value(value)
     except (TypeError, ValueError) as error:
-        kind, why = TypeError if isinstance(error, TypeError) else ValueError, str(error)
-    raise kind(why)
+        fresh = type(error)(*error.args)
+    raise fresh
 
 
 def decode(data: bytes | memoryview, *, limit_bytes: int, what: str) -> Value:
