@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gc
 import signal
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -13,8 +12,7 @@ from typing import Final
 import trio
 
 from p2pledger.server.config import ServerConfig
-from p2pledger.server.open_files import raise_open_files
-from p2pledger.server.process import SWITCH_S
+from p2pledger.server.process import prepare_process
 from p2pledger.server.running import RunningServer
 from p2pledger.server.serve import serve
 
@@ -57,7 +55,6 @@ def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
                     server = await serving.start(partial(serve, config, echo=echo))
                 nursery.cancel_scope.cancel()
 
-    raise_open_files()
-    sys.setswitchinterval(SWITCH_S)
+    prepare_process()
     gc.freeze()  # Nothing that is imported is garbage.
     trio.run(run)

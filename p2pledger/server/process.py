@@ -13,6 +13,7 @@ import ctypes
 import os
 import signal
 import sys
+import threading
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -24,6 +25,7 @@ import trio
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.server.config import ServerConfig, load_config, write_config
 from p2pledger.server.control_pipe import Reporter, run_by_orders
+from p2pledger.server.huge_pages import collapse_heap
 from p2pledger.server.open_files import raise_open_files
 
 __all__ = ["SWITCH_S", "main"]
@@ -33,6 +35,17 @@ _PR_SET_PDEATHSIG: Final = 1
 SWITCH_S: Final = 0.001
 """Time for which the stepping task keeps the interpreter while the thread of the disk wants it: votes wait for that
 one."""
+_SETTLED_S: Final = 1.0
+"""By then a node has made most of the objects that it keeps."""
+
+
+def prepare_process() -> None:
+    """Adjust a process that runs one node and nothing else."""
+    raise_open_files()
+    sys.setswitchinterval(SWITCH_S)
+    timer = threading.Timer(_SETTLED_S, collapse_heap)
+    timer.daemon = True
+    timer.start()
 
 
 async def _run(config: ServerConfig, reporter: Reporter, control: int | None) -> None:
@@ -73,12 +86,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     reporter = Reporter(options.ready_fd)
     try:
-        raise_open_files()
+        prepare_process()
         config = load_config(options.directory)
         if options.index and not config.index:
             config = replace(config, index=True)
             write_config(config)
-        sys.setswitchinterval(SWITCH_S)
         trio.run(partial(_run, config, reporter, options.control_fd))
     except P2PLedgerError as error:
         return _explain(error, reporter)
