@@ -697,6 +697,6 @@ def _verify_file(directory: Path, kind: FileKind) -> Iterator[Finding]:
                 if (tail := inspect_log(directory, connection)).is_lost:
                     yield Finding(LOG_FILE, "", "", tail.note)
             except DamagedStore as error:
-                yield Finding(LOG_FILE, "", error.what, error.why)
+                yield Finding(LOG_FILE, "", "damaged", f"{error.why}. {error.hint}")
     finally:
         connection.close()
