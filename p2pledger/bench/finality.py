@@ -63,7 +63,8 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
     plans = [plan.check() for plan in settings.plans()]
     folder.mkdir(parents=True, exist_ok=True)
     machine = describe_machine(folder)
-    note = f"{settings.plan.validators} validators and the generator shared {machine.cores} cores; sockets on loopback"
+    count = settings.plan.validators
+    note = f"{count} validator{'s' * (count > 1)} and the generator shared {machine.cores} cores; sockets on loopback"
     if may_run_ahead():
         note += "; the generator ran at real-time priority"
     results = Results.create(folder, "finality", settings.values(), machine, note)

@@ -57,6 +57,21 @@ def describe_machine(folder: Path) -> Machine:
     )
 
 
+def busy_cores(seconds: float = 0.3) -> float:
+    """Return how many of this process's cores other programs use while it sleeps."""
+    mine = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+
+    def ticks() -> tuple[int, int]:
+        lines = (line.split() for line in Path("/proc/stat").read_text().splitlines())
+        rows = [[int(word) for word in words[1:9]] for words in lines if words[0] in mine]
+        return sum(map(sum, rows)), sum(row[3] + row[4] for row in rows)  # All, and idle or waiting for a disk.
+
+    all_before, idle_before = ticks()
+    time.sleep(seconds)
+    all_after, idle_after = ticks()
+    return len(mine) * (1 - (idle_after - idle_before) / (all_after - all_before)) if all_after > all_before else 0.0
+
+
 def _memory_bytes() -> int:
     return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 

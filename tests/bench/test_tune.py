@@ -219,3 +219,9 @@ def test_the_bottleneck_follows_the_evidence(bottleneck, surface, changes):
     assert found["bottleneck"] == bottleneck
     assert f"Bottleneck: {bottleneck} (" in found["findings"]
     assert f"longest in the stage '{'propose' if bottleneck == 'pace' else 'vote'}'" in found["findings"]
+
+
+def test_the_batch_delay_is_not_searched_where_it_has_no_effect():
+    surface = Surface(valley)
+    tuned(surface, validators=16, budget_s=2_000)
+    assert len(values_of(surface, "batch_delay_ms")) == 1 < len(values_of(surface, "block_interval_ms"))

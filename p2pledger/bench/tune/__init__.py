@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from p2pledger.bench.machine import describe_machine
+from p2pledger.bench.machine import busy_cores, describe_machine
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.report import write_report
 from p2pledger.bench.results import Results
@@ -25,6 +25,7 @@ from p2pledger.bench.tune.verdict import summary_of
 __all__ = ["Settings", "tune"]
 
 _STOP_WITHIN_S: Final = RESERVE_S / 2
+_BUSY_SHARE: Final = 0.25
 
 
 def tune(settings: Settings, folder: Path | str, progress: Progress | None = None) -> Results:
@@ -43,6 +44,11 @@ def tune(settings: Settings, folder: Path | str, progress: Progress | None = Non
         f"{machine.cores} cores; links {'shaped' if settings.network else 'on loopback, not shaped'}; "
         f"latency is p{settings.percentile:g}"
     )
+    if (busy := busy_cores()) > _BUSY_SHARE * machine.cores:
+        warning = f"other programs used {busy:.1f} of {machine.cores} cores at the start, which distorts the results"
+        note += f"; {warning}"
+        if progress is not None:
+            progress.say(f"warning: {warning}")
 
     results = Results.create(Path(folder), "tune", asdict(settings), machine, note)
     watcher = _Watcher(progress, schedule, settings)

@@ -17,6 +17,7 @@ from typing import Final
 
 from p2pledger.bench.tune.samples import Sample, latency_ms
 from p2pledger.bench.tune.settings import Point, Settings, defaults_of, is_votable
+from p2pledger.node.voting import MANY_VALIDATORS
 
 MIN_GAIN: Final = 0.05
 """The share of the latency that a change of parameters must save."""
@@ -60,6 +61,8 @@ class Search:
         return sorted(others, key=lambda wait: abs(log(wait / likely_ms)))
 
     def _matters(self, name: str, value: int) -> bool:
+        if name == "batch_delay_ms" and self._settings.validators >= MANY_VALIDATORS:
+            return False
         if name != "block_bytes":
             return bool(value < max(getattr(self.best, name), 2 * self._score(self.best)))
         sizes = [block["size_bytes"] for run in self._runs(self.best) for block in run.values.get("block_times", ())]

@@ -73,7 +73,8 @@ class Parameters:
     view_timeout_cap_ms: int = 16_000
     """What the timeout may grow to after nullified views."""
     batch_delay_ms: int = 30
-    """How long a node collects transactions at most while a batch of its own waits to be ordered."""
+    """How long a node collects transactions at most while a batch of its own waits to be ordered. It has no effect
+    with 16 or more Simplex validators."""
     block_interval_ms: int = 20
     """The least time between a block and its parent. Development clusters of Simplex have 5."""
     drop_after_heights: int = 2_000
