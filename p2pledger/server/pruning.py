@@ -37,6 +37,7 @@ from p2pledger.server.config import (
 from p2pledger.server.journal import Journal
 from p2pledger.storage.database import translated
 from p2pledger.storage.errors import DamagedStore, StorageFailed
+from p2pledger.storage.holds import lowest_hold
 from p2pledger.storage.index_reader import IndexReader
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.store import Store
@@ -63,9 +64,10 @@ class Pruner:
         self._has_rebuilt = False
 
     def prune(self) -> int:
-        """Delete what ``keep_blocks`` and the snapshots allow; how many blocks that were.
+        """Delete what ``keep_blocks``, the snapshots and the holds allow, and return the number of deleted blocks.
 
-        P2PLedgerError ``pruning_refused`` or ``pruning_waits`` where the proof fails. Then nothing is deleted.
+        P2PLedgerError ``pruning_refused`` or ``pruning_waits`` where the proof fails, or a hold leaves nothing to
+        prune. Then nothing is deleted.
         """
         store, keep = self._store, self._config.keep_blocks
         if not keep:
@@ -78,6 +80,8 @@ class Pruner:
         below = min(wanted, anchor)
         if below <= first:
             return 0
+        if (hold := lowest_hold(self._config.directory)) is not None and hold.height <= first:
+            raise hold.waiting()
         try:
             self.rebuild_turns()
             proved_state(store, self._snapshots, anchor, self._validators)
@@ -90,7 +94,7 @@ class Pruner:
                 code="pruning_waits" if error.code == "no_certificate" else "pruning_refused",
             ) from None
         try:
-            while store.first_height < below:
+            while store.first_height < (below := self._unheld(below)):
                 store.prune(below, anchor)
                 self._pause()
                 time.sleep(_BETWEEN_SLICES_S)  # Locks are not fair: a vote that waits must get its turn.
@@ -98,7 +102,12 @@ class Pruner:
             self._snapshots.anchor_height = store.anchor_height
         with translated(str(self._snapshots.directory)):
             self._snapshots.remove_old()
-        return below - first
+        return store.first_height - first
+
+    def _unheld(self, below: int) -> int:
+        """Asked before each slice, since a follower may start while the node prunes."""
+        hold = lowest_hold(self._config.directory)
+        return below if hold is None else min(below, hold.height)
 
     def _indexed_height(self, final: int) -> int:
         """An index executes blocks again from a snapshot at or below its height, so the anchor must not pass that."""

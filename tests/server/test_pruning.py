@@ -47,6 +47,7 @@ from p2pledger.server.pruning import prune_directory
 from p2pledger.server.restore_detection import mark_original, require_newest_votes
 from p2pledger.server.retention import RetainingArchive
 from p2pledger.server.snapshots import with_snapshot
+from p2pledger.storage.holds import HOLDS_FOLDER, place_hold, release_hold
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.verification.finality import export_finality
 from p2pledger.verification.stores import Audit, audit_store
@@ -315,3 +316,21 @@ def test_a_copy_of_the_vote_log_and_its_side_files_is_noticed(tmp_path: Path) ->
         path.write_bytes(data)
     with pytest.raises(BadConfiguration, match="older vote log"):
         require_newest_votes(folder, 5)
+
+
+def test_pruning_waits_for_the_lowest_hold_and_says_so(tmp_path: Path) -> None:
+    config = grown(tmp_path)
+    ahead, behind = (config.directory / HOLDS_FOLDER / name for name in ("a", "b"))
+    for folder, height in ((ahead, 40), (behind, 20)):
+        folder.mkdir(parents=True)
+        place_hold(folder, f"export {folder.name}", height)
+    assert prune_directory(config.directory, 15) == 19
+    with pytest.raises(P2PLedgerError, match=r"waits for export b, which has reached height 20.*b/hold\.json") as waits:
+        prune_directory(config.directory, 15)
+    assert waits.value.code == "pruning_waits"
+    release_hold(behind)
+    assert prune_directory(config.directory, 15) == 20
+    (ahead / "hold.json").write_bytes(b"[")
+    with pytest.raises(P2PLedgerError, match="a hold that cannot be read"):
+        prune_directory(config.directory, 15)
+    assert usage_of(config.directory).first_height == 40

@@ -59,6 +59,7 @@ def prune(
     from p2pledger.primitives.names import suggestion
     from p2pledger.server.disk_usage import usage_of
     from p2pledger.server.pruning import prune_directory
+    from p2pledger.storage.holds import lowest_hold
 
     folders = _folders(directory)
     if node not in folders:
@@ -78,7 +79,11 @@ def prune(
     else:
         pruned = f"{counted(blocks, 'block')} pruned, {freed / _MIB:,.1f} MiB freed"
         print(f"{node}: {pruned}; it answers from height {after.first_height} on")
-    if after.final_height - after.first_height >= keep:
+    if after.final_height - after.first_height < keep:
+        return
+    if (hold := lowest_hold(folders[node])) is not None and hold.height <= after.first_height:
+        say(f"More blocks stay than --keep asks for: {hold.waiting()}.")
+    else:
         say("More blocks stay than --keep asks for: a node prunes only below a snapshot (docs/operating/storage.md).")
 
 
