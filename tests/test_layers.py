@@ -100,6 +100,7 @@ MARKET = (
     "lookup",
     "features",
     "catalogue",
+    "sweep",
     "agenda",
     "overview",
 )

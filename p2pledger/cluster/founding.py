@@ -135,7 +135,7 @@ class Founding:
     def text(self) -> str:
         """The canonical text. Signatures that exist depend on every byte of it."""
         head = toml_lines({"schema": _SCHEMA, **{name: getattr(self, name) for name in _HEAD}})
-        parameters = "[parameters]\n" + toml_lines(asdict(self.parameters))
+        parameters = "[parameters]\n" + toml_lines(self.parameters.stated())
         return "\n".join([head, parameters, *(card.toml() for card in self.members)])
 
     @cached_property

@@ -256,6 +256,10 @@ class Books:
         """Whether a table has no rows with this prefix, and these books have not written to it. Else ask ``rows``."""
         return not self._journal.get(table) and not self._state.scan(table, prefix, None, 1)
 
+    def written(self) -> Iterator[tuple[Table, bytes]]:
+        """Yield the table and key of each row that these books have written or deleted."""
+        return ((table, key) for table, journal in self._journal.items() for key in journal)
+
     def mark(self) -> Mark:
         """What has been written so far, for ``back_to``: due work tries, and takes back what cannot be."""
         mark = Mark({table: dict(journal) for table, journal in self._journal.items()})

@@ -25,7 +25,7 @@ from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import ParameterRow, Table, parameter_key
-from p2pledger.primitives.chain.parameters import MOST_BLOCK_BATCHES, Parameters
+from p2pledger.primitives.chain.parameters import MAX_RETENTION_DAYS, MOST_BLOCK_BATCHES, Parameters
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.chain.work import DUE_WORK, LEAST_BLOCK_WORK
 from p2pledger.primitives.reasons import Reason
@@ -98,6 +98,8 @@ _RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
         "elastic_lower_percent": (25, 99),
         "latency_objective_ms": (2, 600_000),
         "latency_band_ms": (1, 600_000),
+        "retention_days": (0, MAX_RETENTION_DAYS),
+        "duplicate_window_days": (0, MAX_RETENTION_DAYS),
     }
 )
 CHANGEABLE: Final = tuple(_RANGES)
@@ -144,7 +146,7 @@ def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chain
 def settings(books: Books) -> dict[str, int]:
     """Every parameter by name, with what these books have changed."""
     parameters, terms = _decoded(tuple((key, row.encode()) for key, row in books.rows(ParameterRow)))
-    return asdict(parameters) | asdict(terms)
+    return parameters.stated() | asdict(terms)
 
 
 @lru_cache(maxsize=_MAX_CACHED)
@@ -154,8 +156,9 @@ def _decoded(rows: tuple[tuple[bytes, bytes], ...]) -> tuple[Parameters, Capacit
 
 
 def _split(values: Mapping[str, int]) -> tuple[Parameters, CapacityTerms]:
+    stated = {item.name: values[item.name] for item in fields(Parameters) if item.name in values}
     voted = {item.name: values[item.name] for item in fields(CapacityTerms) if item.name in values}
-    return Parameters(*[values[item.name] for item in fields(Parameters)]), CapacityTerms(**voted)
+    return Parameters(**stated), CapacityTerms(**voted)
 
 
 def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, int]) -> None:
@@ -212,6 +215,11 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
     yield ("block_bytes",), new.block_bytes >= batch, f"block_bytes is below one batch of {batch}"
     yield ("lane_bytes",), new.lane_bytes >= 2 * batch, f"lane_bytes is below two batches of {batch}"
     yield ("least_fee",), new.least_fee > 0 or spec.profile != "public", "least_fee: a public network needs a fee"
+    yield (
+        ("duplicate_window_days",),
+        new.retention_days > 0 or new.duplicate_window_days == 0,
+        "duplicate_window_days needs retention_days",
+    )
     yield _OF_SIMPLEX[:2], new.view_timeout_cap_ms >= view_ms, "view_timeout_cap_ms is below view_timeout_ms"
     yield (
         ("block_interval_ms", "view_timeout_ms"),

@@ -39,7 +39,7 @@ from p2pledger.ledger.tables import (
     replay_key,
     validators_key,
 )
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import OF_RETENTION, Parameters
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
 
@@ -155,10 +155,10 @@ def registers(version: Readable) -> Iterator[tuple[bytes, Register]]:
 def parameters_of(version: Readable) -> Parameters:
     """The parameters as they stand in the state; a parameter that is missing there is a broken state."""
     values = []
-    for number in range(1, len(Parameters.__dataclass_fields__) + 1):
+    for number, name in enumerate(Parameters.__dataclass_fields__, 1):
         row = version.get(Table.PARAMETERS, parameter_key(number))
-        assert row is not None, f"the state is broken: parameter {number} is missing"
-        values.append(ParameterRow.decode(row).value)
+        assert row is not None or name in OF_RETENTION, f"the state is broken: parameter {number} is missing"
+        values.append(0 if row is None else ParameterRow.decode(row).value)
     return Parameters(*values)
 
 

@@ -58,7 +58,7 @@ from p2pledger.ledger.market.conditions.membership import require_may_sign
 from p2pledger.ledger.market.features.drafts.rules import signed_before
 from p2pledger.ledger.market.features.settlement.fails.waiting import schedule_funded
 from p2pledger.ledger.market.features.validators.elastic import count_block
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.parameters_in_force import capacity_terms, spec_in_force
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import BlockContext, Refused, require_account
@@ -299,7 +299,7 @@ def simulate(
     place = BlockContext(height, time_ms, spec_in_force(spec, version, rules_version), rules_version)
     # Sooner or later a block has some left for it.
     budget = DueBudget(place.spec.parameters.due_per_block) if capacity_terms(version).block_work else None
-    due_ms, faults = next_due_ms(version), _Faults([], core_declines=True)  # A forecast cannot fork the chain.
+    due_ms, faults = next_work_ms(version), _Faults([], core_declines=True)  # A forecast cannot fork the chain.
     if due_ms is None or due_ms > time_ms:
         receipt, _, _, rule = _execute_one(version, signed, place, budget, faults)
     else:

@@ -32,7 +32,7 @@ from p2pledger.consensus import engine as consensus
 from p2pledger.consensus.simplex import Simplex
 from p2pledger.ledger.capacity import block_limits
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.parameters_in_force import parameters_in_force
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.node.archive import Archive, Recovery
@@ -684,7 +684,7 @@ class Node:
         """When the ledger has to do something by itself; None if never."""
         version = (tip.outcome or self.final_outcome).version
         if self._due is None or self._due[0] is not version:
-            self._due = version, next_due_ms(version)
+            self._due = version, next_work_ms(version)
         return self._due[1]
 
     def skip_time(self, start_ms: int, end_ms: int) -> None:

@@ -169,6 +169,8 @@ class Reason(IntEnum):
     UNKNOWN_TASK = 251, "No such task is parked."
     UNKNOWN_OBLIGATION = 255, "The account has no such open obligation."
     BAD_OBLIGATION = 256, "The payment, set-off or write-off does not fit the obligation."
+    RETIRED = 260, "The record is finished and has left the state. A node with an index still has it."
+    BEFORE_WINDOW = 261, "The date lies before the duplicate window, so the record could repeat a retired one."
 
     @property
     def is_of_receipts(self) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from dataclasses import asdict
 from typing import Final
 
 from p2pledger import __version__
@@ -109,7 +108,7 @@ def status(look: Look) -> Status:
 def network(look: Look) -> NetworkAnswer:
     """What this network is: its engine, its parameters, its registers."""
     genesis = look.past.genesis
-    values = asdict(parameters_in_force(look.read.version))
+    values = parameters_in_force(look.read.version).stated()
     registers = [
         RegisterLine(code.rstrip(b"\0").decode(), row.depository, row.name)
         for code, row in look.read.books.rows(Register)

@@ -10,7 +10,7 @@ from p2pledger.primitives.errors import BadConfiguration
 
 def test_the_defaults_agree() -> None:
     Parameters().check()
-    assert len(Parameters().values()) == len(fields(Parameters))
+    assert len(Parameters(retention_days=2).values()) == len(Parameters().values()) + 2 == len(fields(Parameters))
     assert Parameters(*Parameters().values()) == Parameters()
 
 

@@ -1,5 +1,6 @@
 """Runs the scheduled tasks at the start of a block, within a budget.
 
+    retire finished records, on a separate budget (``sweep.py``)
     decide and enact the proposals that are due
     end the record dates that are due
     while the first task is due at the block's time, and budget remains:
@@ -12,13 +13,13 @@ A task has no receipt, so its handler records success or failure in the task's o
 or another error is a fault (``ledger/containment.py``): the task's writes are discarded, the task is parked, and the
 queue continues. Before rules version 5 a task that refuses is dropped, and other errors stop the node.
 
-The first two steps run together. If they fault, they are repeated one proposal and one record date at a time, so that
-only the faulty one is undone: a proposal fails, and a record date is parked.
+Proposals and record dates run together. If they fault, they are repeated one proposal and one record date at a time,
+so that only the faulty one is undone: a proposal fails, and a record date is parked.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from p2pledger import core
@@ -33,6 +34,7 @@ from p2pledger.ledger.market.features.settlement.agreement import schedule_reind
 from p2pledger.ledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.ledger.market.holdings.due import DueItem, Parked, next_due_ms, park
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
+from p2pledger.ledger.market.sweep import NOT_SWEPT, Swept, run_sweep
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.versions import Gate
@@ -55,6 +57,12 @@ class DueDone:
     told: tuple[object, ...] = ()
     """What handlers had to say beside the rows that they wrote (``ledger/report.py``)."""
     faults: tuple[Fault, ...] = ()
+    swept: Swept = NOT_SWEPT
+
+    @property
+    def has_worked(self) -> bool:
+        """Whether tasks or the sweep have changed the state."""
+        return bool(self.cost or self.swept.cost)
 
 
 NOTHING_DUE: Final = DueDone(0)
@@ -62,6 +70,12 @@ NOTHING_DUE: Final = DueDone(0)
 
 def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> DueDone:
     """Does what is due at the block's time. In bulk the core settles what is plain, and the handlers do the rest."""
+    swept = run_sweep(branch, place, in_bulk=in_bulk)
+    done = _run_tasks(branch, place, in_bulk)
+    return replace(done, faults=swept.faults + done.faults, swept=swept) if swept.cost else done
+
+
+def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDone:
     run = _Run(branch, place, in_bulk and is_compiled(branch))
     run.open_block()
     books = Books(branch)

@@ -7,7 +7,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.ledger.books import Readable
-from p2pledger.ledger.market.feature import Encumbrancer, Feature, Handler, NotApplicable
+from p2pledger.ledger.market.feature import Encumbrancer, Feature, Handler, NotApplicable, Retention
 from p2pledger.ledger.market.features.accounts.feature import ACCOUNTS
 from p2pledger.ledger.market.features.calendars.feature import CALENDARS
 from p2pledger.ledger.market.features.contracts.feature import CONTRACTS
@@ -26,6 +26,7 @@ from p2pledger.ledger.market.features.parties.feature import PARTIES
 from p2pledger.ledger.market.features.payments.feature import PAYMENTS
 from p2pledger.ledger.market.features.recovery.feature import RECOVERY
 from p2pledger.ledger.market.features.repo.feature import REPO
+from p2pledger.ledger.market.features.retention.feature import RETENTION
 from p2pledger.ledger.market.features.settlement.feature import SETTLEMENT
 from p2pledger.ledger.market.features.validators.feature import VALIDATORS
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -56,6 +57,7 @@ FEATURES: Final[tuple[Feature, ...]] = (
     CORPORATE_ACTIONS,
     REPO,
     FAULTS,
+    RETENTION,
 )
 """All features. Each imports only from those before it. Append new ones."""
 
@@ -76,6 +78,11 @@ ENCUMBRANCERS: Final[tuple[Encumbrancer, ...]] = tuple(
     for each in feature.encumbrancers
 )
 """All kinds of objects that encumber units. Several may share a bucket."""
+
+RETENTIONS: Final[tuple[Retention, ...]] = tuple(
+    each for feature in FEATURES if not isinstance(feature.retention, NotApplicable) for each in feature.retention
+)
+"""All kinds of rows that retire, in the order of the sweep. The order is part of the rules."""
 
 
 def check_invariants(state: Readable) -> list[str]:

@@ -7,7 +7,7 @@ feature has to decide what it adds to each report. docs/internals/adding-a-featu
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Literal, Protocol, TypeAlias
+from typing import Any, Final, Literal, Protocol, TypeAlias
 
 from p2pledger.ledger.books import Books, Readable, Row
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -118,6 +118,26 @@ class UnknownFlows:
     reference: bytes
 
 
+LONG_AGO_MS: Final = 1
+"""The finish time of a row that may retire at once."""
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """A kind of row that leaves the state once it is finished and the retention period has passed (``sweep.py``).
+
+    ``finished_ms``  (books, key, row): when it finished. None while it is open or needed. 0 if the time is unknown: the
+                     period then counts from when the sweep first saw the row with this value. It writes nothing
+    ``retire``       (books, place, key, row): deletes it, its dependants and its index rows, and returns the cost in
+                     rows. It may do a bounded part, and is then called again. If it writes nothing, the row stays
+                     until a later pass
+    """
+
+    row: type[Row]
+    finished_ms: Callable[[Books, bytes, Any], int | None]
+    retire: Callable[[Books, BlockContext, bytes, Any], int]
+
+
 @dataclass(frozen=True, slots=True)
 class NotApplicable:
     """States why a feature has nothing to declare in a field."""
@@ -148,6 +168,7 @@ class Feature:
     statement: tuple[StatusEvents, ...] | NotApplicable
     exposure: Callable[[Reading], Iterable[Receivable]] | NotApplicable
     cash_ladder: Callable[[Reading, set[bytes]], Iterable[CashFlow | UnknownFlows]] | NotApplicable
+    retention: tuple[Retention, ...] | NotApplicable
 
 
 def direction(accounts: set[bytes], receiver: bytes, payer: bytes) -> int:

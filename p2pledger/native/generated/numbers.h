@@ -40,6 +40,7 @@ enum {
     GATE_PENALTIES_NEVER_LAPSE = 5,
     GATE_AFFIRM_WITHOUT_FEES = 5,
     GATE_SURCHARGES = 5,
+    GATE_RETENTION = 5,
 };
 
 /* Operations. */

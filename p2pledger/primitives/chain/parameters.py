@@ -6,19 +6,24 @@ Each has an identifier in table PARAMETERS. The limits nest: a transaction fits 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, fields, replace
+from dataclasses import asdict, dataclass, fields, replace
 from functools import lru_cache
-from typing import Final
+from typing import Annotated, Final
 
 from p2pledger import core
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.schema.forms import since
 
 __all__ = ["BATCH_OVERHEAD_BYTES", "MAY_BE_ZERO", "MOST_BLOCK_BATCHES", "Parameters", "limits_of"]
 
 BATCH_OVERHEAD_BYTES: Final = 160
 """What a signed batch holds at most beside its transactions."""
-MAY_BE_ZERO: Final = frozenset({"least_fee", "block_reward", "halving_blocks"})
+OF_RETENTION: Final = ("retention_days", "duplicate_window_days")
+"""The last parameters. While both are 0 no genesis states them, so that earlier networks keep their identifiers."""
+MAX_RETENTION_DAYS: Final = 3_660
+DEFAULT_WINDOW_DAYS: Final = 30
+MAY_BE_ZERO: Final = frozenset({"least_fee", "block_reward", "halving_blocks", *OF_RETENTION})
 MOST_BLOCK_BATCHES: Final = 1_900
 """A block of more digests cannot be decoded (``blocks.py``)."""
 VOTED_ONLY: Final = frozenset(
@@ -41,6 +46,8 @@ _BOUNDS: Final = (
     ("delegates", 1_024, "a round is worked out again for every block"),
     ("difficulty_window", 1_024, "the window is written anew with every block"),
     ("modifier_depth", 1_024, "the modifiers are written anew with every block"),
+    ("retention_days", MAX_RETENTION_DAYS, "0 keeps finished records for ever"),
+    ("duplicate_window_days", MAX_RETENTION_DAYS, "every identifier in the window takes memory"),
 )
 """(parameter, the most that it may be, why)."""
 
@@ -107,6 +114,10 @@ class Parameters:
     due_per_block: int = 1_024
     """What due work may cost in one block: a settlement costs its legs, a contract 8 and more, other work 1; the rest
     carries over."""
+    retention_days: Annotated[int, since(5)] = 0
+    """Business days for which finished records stay in the state; 0 = for ever."""
+    duplicate_window_days: Annotated[int, since(5)] = 0
+    """Calendar days for which the identifier of a retired record is refused; 0 = 30."""
 
     def check(self) -> None:
         """BadConfiguration where limits contradict each other."""
@@ -126,6 +137,8 @@ class Parameters:
             raise BadConfiguration("max_batch_bytes exceeds 1,000,000", why="a batch must fit one frame of 1 MiB")
         if self.max_signatures > self.max_batch_signatures:
             raise BadConfiguration("max_signatures exceeds max_batch_signatures")
+        if self.duplicate_window_days and not self.retention_days:
+            raise BadConfiguration("duplicate_window_days needs retention_days", why="without it nothing retires")
         if self.view_timeout_cap_ms < self.view_timeout_ms:
             raise BadConfiguration("view_timeout_cap_ms is below view_timeout_ms")
         if self.delegates * self.epoch_rounds > _MOST_EPOCH_SLOTS:
@@ -148,8 +161,13 @@ class Parameters:
         changed.check()
         return changed
 
+    def stated(self) -> dict[str, int]:
+        """Return the values by name, without those of retention while both are 0."""
+        has_retention = self.retention_days or self.duplicate_window_days
+        return {name: value for name, value in asdict(self).items() if has_retention or name not in OF_RETENTION}
+
     def values(self) -> tuple[int, ...]:
-        return tuple(getattr(self, item.name) for item in fields(self))
+        return tuple(self.stated().values())
 
 
 def refuse_voted_only(names: Iterable[str]) -> None:

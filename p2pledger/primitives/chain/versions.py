@@ -75,6 +75,7 @@ class Gate(Enum):
     PENALTIES_NEVER_LAPSE = 5, "A penalty waits for its reference price however long that takes."
     AFFIRM_WITHOUT_FEES = 5, "A side may affirm the digest of an instruction without the fees of other parties."
     SURCHARGES = 5, "A simple transaction is charged little work, and a surcharge at execution if it meets flags."
+    RETENTION = 5, "Finished records leave the state after `retention_days`, if the genesis or a vote sets it."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -25,6 +25,8 @@ from p2pledger import core
 from p2pledger.ledger.books import Books, Row, Written
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.ledger.market.sweep import next_work_ms
+from p2pledger.ledger.parameters_in_force import change_parameters
 from p2pledger.ledger.queries import check_conservation
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.report import movements, told
@@ -36,7 +38,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.market.money import Attest, AuthoriseMoney, MoneyKind
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import AssetKind, account_named, account_opened, asset_id
@@ -118,6 +120,7 @@ def genesis(**parameters: int) -> Genesis:
             Register("CMBC", "cmbc", "cash at CMBC"),
         ),
         parameters=replace(PARAMETERS, **parameters),
+        rules=NEWEST_RULES if parameters.get("retention_days") else FIRST_RULES,
     ).check()
 
 
@@ -179,6 +182,7 @@ class World:
             witness = execute_block_in_python(self.version, columns, header=at, spec=self.spec)
             assert (result.codes, result.roots, result.rules) == (witness.codes, witness.roots, witness.rules)
             assert (result.due.cost, result.due.dropped) == (witness.due.cost, witness.due.dropped)
+            assert replace(result.due.swept, in_python=0) == replace(witness.due.swept, in_python=0)
             assert list(movements(result, columns)) == list(movements(witness, columns))
             assert writers(result, columns) == writers(witness, columns)
         assert self.due_may_refuse or not result.due.dropped, result.due.dropped
@@ -195,6 +199,22 @@ class World:
     def wait_until(self, time_ms: int) -> Outcome:
         """An empty block of that time."""
         return self.outcome((), at_ms=time_ms)
+
+    def set_parameters(self, **changes: int) -> None:
+        """Writes parameters as a vote would: ``world.set_parameters(retention_days=2)``."""
+        with self.version.branch() as branch:
+            books = Books(branch)
+            change_parameters(books, self.place, changes)
+            books.post(branch)
+            self.version = branch.commit()
+
+    def pass_days(self, days: float) -> list[Outcome]:
+        """Lets time pass as on an idle network: with a block whenever a task or the sweep is due. Returns these."""
+        end_ms, outcomes = self.now_ms + int(days * DAY_MS), []
+        while (due_ms := next_work_ms(self.version)) is not None and due_ms <= max(end_ms, self.now_ms):
+            outcomes.append(self.wait_until(max(due_ms, self.now_ms + 1)))
+        self.now_ms = max(end_ms, self.now_ms)
+        return outcomes
 
     def judged(
         self, operations: Operation | Sequence[Operation], *signers: str, at_ms: int | None = None

@@ -9,6 +9,8 @@ that both legs of a trade fall on the same day.
 
 from __future__ import annotations
 
+from itertools import islice
+
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
 from p2pledger.ledger.tables import Register
@@ -16,13 +18,16 @@ from p2pledger.ledger.tables import Register
 __all__ = ["calendar_of", "close_of"]
 
 
-def calendar_of(state: Readable, register: bytes = b"") -> CalendarRow:
+def calendar_of(state: Readable, register: bytes = b"", limit: int | None = None) -> CalendarRow:
     """The calendar by which the days of a register (4 bytes) end, or those of all registers; ``NO_CALENDAR``, which
-    goes by UTC, where no keeper has made one. Of several of one keeper the first by name counts."""
+    goes by UTC, where no keeper has made one. Of several of one keeper the first by name counts.
+
+    ``limit`` bounds the number of registers and of calendars that are read.
+    """
     books = Books(state)
-    keepers = {code: row.depository for code, row in books.rows(Register)}
+    keepers = {code: row.depository for code, row in islice(books.rows(Register), limit)}
     own = keepers.get(register, b"")
-    found = [row for _, row in books.rows(CalendarRow) if row.owner in keepers.values()]
+    found = [row for _, row in islice(books.rows(CalendarRow), limit) if row.owner in keepers.values()]
     return min(found, key=lambda row: (row.owner != own, row.name), default=NO_CALENDAR)
 
 

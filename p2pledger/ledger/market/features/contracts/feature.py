@@ -46,4 +46,5 @@ CONTRACTS: Final = Feature(
     statement=NotApplicable("its payments and pledges are listed as movements; the view contract has its status"),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
+    retention=NotApplicable("its rows do not retire"),
 )

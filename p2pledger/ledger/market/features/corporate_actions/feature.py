@@ -63,4 +63,5 @@ CORPORATE_ACTIONS: Final = Feature(
     statement=NotApplicable("its payments are listed as movements, and its status is public"),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
+    retention=NotApplicable("its rows do not retire"),
 )

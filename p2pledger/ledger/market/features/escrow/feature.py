@@ -31,4 +31,5 @@ ESCROW: Final = Feature(
     statement=(StatusEvents(EscrowRow, lambda row: row.status.name.lower(), reports.accounts_concerned),),
     exposure=_CONDITIONAL,
     cash_ladder=_CONDITIONAL,
+    retention=NotApplicable("its rows do not retire"),
 )

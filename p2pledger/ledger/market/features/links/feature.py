@@ -25,4 +25,5 @@ LINKS: Final = Feature(
     statement=NotApplicable("a crossing is listed as a departure and an arrival, and has no status"),
     exposure=_IMMEDIATE,
     cash_ladder=_IMMEDIATE,
+    retention=NotApplicable("its rows do not retire"),
 )

@@ -76,4 +76,5 @@ NETTING: Final = Feature(
     statement=NotApplicable("its movements are listed, and settlement reports the status of netted instructions"),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
+    retention=NotApplicable("its rows do not retire"),
 )

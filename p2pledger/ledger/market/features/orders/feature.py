@@ -48,4 +48,5 @@ ORDERS: Final = Feature(
     statement=(StatusEvents(OrderRow, lambda row: row.status.name.lower(), reports.accounts_concerned),),
     exposure=_NO_DEBT,
     cash_ladder=_NO_DEBT,
+    retention=NotApplicable("its rows do not retire"),
 )

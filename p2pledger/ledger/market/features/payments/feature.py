@@ -35,4 +35,5 @@ PAYMENTS: Final = Feature(
     ),
     exposure=reports.exposure,
     cash_ladder=NotApplicable("a waiting payment has left the payer's free money, and has no date for the payee"),
+    retention=NotApplicable("its rows do not retire"),
 )

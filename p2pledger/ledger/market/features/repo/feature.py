@@ -43,4 +43,5 @@ REPO: Final = Feature(
     statement=NotApplicable("its deliveries and pledges are listed as movements; the view repo has its status"),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
+    retention=NotApplicable("its rows do not retire"),
 )

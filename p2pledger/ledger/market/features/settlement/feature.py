@@ -8,6 +8,7 @@ from p2pledger.ledger.market.conditions.limits import LimitRow
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
+    NotApplicable,
     StatusEvents,
     View,
 )
@@ -99,4 +100,5 @@ SETTLEMENT: Final = Feature(
     statement=(StatusEvents(InstructionRow, reports.status, reports.accounts_concerned),),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
+    retention=NotApplicable("its rows do not retire"),
 )

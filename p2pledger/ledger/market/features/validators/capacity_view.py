@@ -38,7 +38,7 @@ def capacity(read: Reading, fields: Fields) -> Capacity:
         period.percent_sum // max(1, period.blocks),
         tuple(sorted(lines, key=lambda line: line.validator)),
         tuple(_decision(key, row) for key, row in read.books.rows(DecisionRow))[::-1],
-        tuple(ParameterLine(name, values[name]) for name in CHANGEABLE),
+        tuple(ParameterLine(name, values[name]) for name in CHANGEABLE if name in values),
     )
 
 

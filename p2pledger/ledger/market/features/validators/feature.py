@@ -70,4 +70,5 @@ VALIDATORS: Final = Feature(
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
+    retention=NotApplicable("its rows do not retire"),
 )
