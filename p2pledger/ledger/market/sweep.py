@@ -183,7 +183,7 @@ class _Run:
         if finished_ms == 0:
             seen = sighting_key(table, key, value)
             if (sighting := books.row(Sighting, seen)) is None:
-                books.put(Sighting, seen, Sighting(table, key, place.time_ms))
+                books.put(Sighting, seen, Sighting(int(table), key, place.time_ms))
                 return books, _PYTHON_COST
             finished_ms = sighting.time_ms
         if finished_ms > before_ms:

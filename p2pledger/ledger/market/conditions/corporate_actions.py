@@ -30,6 +30,8 @@ from typing import Annotated, ClassVar
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
 from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.ledger.market.conditions.needed import Need
+from p2pledger.ledger.market.conditions.retired import missing
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -247,8 +249,14 @@ def require_action(books: Books, identifier: bytes) -> ActionRow:
     """``unknown_action`` where there is none."""
     row = books.row(ActionRow, ActionRow.key(identifier))
     if row is None:
-        raise Refused(Reason.UNKNOWN_ACTION)
+        raise missing(books, identifier, Reason.UNKNOWN_ACTION)
     return row
+
+
+def needs_of_action(books: Books, identifier: bytes) -> Iterator[Need]:
+    """Yield the need that keeps a corporate action in the state, if there is one with this identifier."""
+    if (row := books.row(ActionRow, ActionRow.key(identifier))) is not None:
+        yield Need(row.terms.asset, row.terms.record_day)
 
 
 def put_action(books: Books, identifier: bytes, row: ActionRow) -> None:

@@ -9,6 +9,7 @@ from p2pledger.contracts.decimals import number_of
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.observed import Observed, UnnamedValue
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.needed import first_kept_day
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -33,10 +34,21 @@ class PublishedValue(PartRow):
 
 def published_key(publisher: bytes, name: str, day: int) -> bytes:
     """The key of what a publisher says of a day."""
-    return PublishedValue.key(publisher, _digest(name), _backwards(day))
+    return PublishedValue.key(series_of(publisher, name), _backwards(day))
 
 
-def _digest(name: str) -> bytes:
+def series_of(publisher: bytes, name: str) -> bytes:
+    """Return the 64 bytes under which a publisher's values of one name stand."""
+    return publisher + name_digest(name)
+
+
+def newest_value(books: Books, series: bytes, day: int) -> PublishedValue | None:
+    """Return the newest value of a series up to a day, however old."""
+    after = PublishedValue.key(series, _backwards(day + 1))
+    return next((row for _, row in books.rows(PublishedValue, PublishedValue.prefix(series), after)), None)
+
+
+def name_digest(name: str) -> bytes:
     return hashlib.sha256(name.encode()).digest()
 
 
@@ -60,8 +72,10 @@ class Published(Observed):
         for publisher in self.publishers:
             if not isinstance(code, str):
                 raise UnnamedValue(term)
-            begin, after = PublishedValue.prefix(publisher, _digest(code)), published_key(publisher, code, day + 1)
-            row = next((row for _, row in self.books.rows(PublishedValue, begin, after)), None)
+            series = series_of(publisher, code)
+            if 0 <= day < first_kept_day(self.books, series):
+                break  # This publisher may have had a value, so the next one must not answer.
+            row = newest_value(self.books, series, day)
             if row is not None and row.day + self.greatest_age >= day:
                 return number_of(row.value)
         raise InvalidInput(f"{code} of {day_text(day)}", why=f"{term} names it", code="not_observed")

@@ -29,5 +29,5 @@ ACCOUNTS: Final = Feature(
     statement=NotApplicable("its movements are listed, and it has no object with a status"),
     exposure=_IMMEDIATE,
     cash_ladder=_IMMEDIATE,
-    retention=NotApplicable("its rows do not retire"),
+    retention=NotApplicable("accounts and assets are standing data, and empty holdings are deleted"),
 )

@@ -26,5 +26,5 @@ CALENDARS: Final = Feature(
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
-    retention=NotApplicable("its rows do not retire"),
+    retention=NotApplicable("a calendar has two rows at most, and a bounded list of closed days"),
 )

@@ -14,6 +14,7 @@ from p2pledger.ledger.market.feature import (
 from p2pledger.ledger.market.features.contracts import margin, reports, rules, views
 from p2pledger.ledger.market.features.contracts.execution import execute_contract
 from p2pledger.ledger.market.features.contracts.invariants import check_contracts
+from p2pledger.ledger.market.features.contracts.retention import RETENTIONS
 from p2pledger.ledger.market.features.contracts.rows import (
     ContractOf,
     ContractRow,
@@ -46,5 +47,5 @@ CONTRACTS: Final = Feature(
     statement=NotApplicable("its payments and pledges are listed as movements; the view contract has its status"),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
-    retention=NotApplicable("its rows do not retire"),
+    retention=RETENTIONS,
 )

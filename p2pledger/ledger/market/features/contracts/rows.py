@@ -9,6 +9,7 @@ from typing import Annotated, ClassVar
 
 from p2pledger.contracts.running import Contract, State
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.retired import missing
 from p2pledger.ledger.market.features.contracts.terms import (
     FAULTS,
     recorded_progress,
@@ -184,7 +185,7 @@ def require_contract(books: Books, identifier: bytes) -> ContractRow:
     """One that has not ended; ``unknown_contract``, ``contract_ended``."""
     row = books.row(ContractRow, ContractRow.key(identifier))
     if row is None:
-        raise Refused(Reason.UNKNOWN_CONTRACT)
+        raise missing(books, identifier, Reason.UNKNOWN_CONTRACT)
     if row.ended_ms:
         raise Refused(Reason.CONTRACT_ENDED, rule=f"it is {row.status.name.lower()}")
     return row

@@ -12,8 +12,10 @@ from p2pledger.contracts.running import Contract, State
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders, permissions
+from p2pledger.ledger.market.conditions.needed import first_kept_day
 from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.conditions.published import PublishedValue, published_key
+from p2pledger.ledger.market.conditions.published import PublishedValue, published_key, series_of
+from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.contracts.execution import begin
 from p2pledger.ledger.market.features.contracts.rows import (
     ContractRow,
@@ -47,6 +49,7 @@ from p2pledger.primitives.market.contracts import (
 )
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import day_text
 
 __all__ = ["RULES"]
 
@@ -93,6 +96,7 @@ class AgreeContractRule:
             require_account(books, account)
         if books.row(ContractRow, ContractRow.key(operation.id)) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, operation.id)
         with judging_terms():
             terms = Terms.decode(operation.terms, place.rules_version)
             if terms.contractType not in _TYPES:
@@ -231,7 +235,7 @@ class PublishValueRule:
     signed by   by
     needs       a number in its shortest form; nothing else said for that day
     changes     the value
-    refuses     not_permitted, bad_contract, identifier_used (naming what was said)
+    refuses     not_permitted, bad_contract, identifier_used (naming what was said), retired
     """
 
     def must_sign(self, books: Books, operation: PublishValue) -> Iterator[bytes]:
@@ -246,6 +250,8 @@ class PublishValueRule:
             is_shortest = False
         if not is_shortest:
             raise _refused("the value is no number in its shortest form, such as 0.018")
+        if operation.day < (first_day := first_kept_day(books, series_of(operation.by, operation.name))):
+            raise Refused(Reason.RETIRED, f"the values before {day_text(first_day)}")
         key = published_key(operation.by, operation.name, operation.day)
         said = books.row(PublishedValue, key)
         if said is not None:

@@ -16,11 +16,12 @@ from p2pledger.contracts.moments import DAY, MONTHS, Cycle, later
 from p2pledger.contracts.observed import Observed, Unplanned
 from p2pledger.contracts.progress import progress_of, resume
 from p2pledger.contracts.running import Contract, Event, Select, State
-from p2pledger.contracts.schedules import CALENDARS
+from p2pledger.contracts.schedules import CALENDARS, business_days_before
 from p2pledger.contracts.terms import KINDS, Terms
 from p2pledger.contracts.types import contract_of, lost_events
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
+from p2pledger.ledger.market.conditions.needed import Need, needed
 from p2pledger.ledger.market.conditions.published import Published
 from p2pledger.ledger.market.features.calendars.rows import former_calendar
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
@@ -31,6 +32,7 @@ from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import day_text
 
 __all__ = [
     "FAULTS",
@@ -59,6 +61,10 @@ _EVENTS_OF_COST: Final = 16
 _MOST_EVENTS: Final = 1_000
 _MAX_REOPENED_DAYS: Final = 10
 """The longest run of former holidays that ``_as_executed`` looks for."""
+
+
+_MAX_MOVED_DAYS: Final = 31
+"""How far later holidays may move a fixing back, and find its value still in the state."""
 
 
 def calendar_of(books: Books, terms: Terms) -> CalendarRow:
@@ -170,6 +176,38 @@ def next_ms(books: Books, contract: Contract, state: State) -> int | None:
     return calendar.time_ms(day, second // 60) + second % 60 * 1_000
 
 
+def needs_of_terms(
+    books: Books,
+    place: BlockContext,
+    agreed: AgreeContract | ServiceBond,
+    encoded_state: bytes,
+    progress: bytes,
+    rules_version: int,
+    exercised: int = 0,
+) -> Iterator[Need]:
+    """Yield the first day for which a running contract or bond may read each of its publishers."""
+    if not agreed.publishers:
+        return
+    state = State.decode(encoded_state)
+    try:
+        contract = resumed(books, place, agreed, state, progress, rules_version, exercised)
+        day = _first_day(contract, state)
+        if contract.terms.settlementCurrency:  # A close-out converts at the rate of the last event.
+            day = min(day, state.time // DAY)
+    except FAULTS:  # Its task is parked, and may yet be retried.
+        day = 0
+    yield from (Need(publisher, day - _MAX_MOVED_DAYS) for publisher in agreed.publishers)
+
+
+def _first_day(contract: Contract, state: State) -> int:
+    """Return the first day for which a pending event may read a value."""
+    pending = [min(due.time, due.agreed) for due in contract.agenda if (due.time, due.rank) > (state.time, state.rank)]
+    moment = min(pending, default=state.time)
+    ahead = max(each.terms.fixingPeriod.days if each.terms.fixingPeriod else 0 for each in (contract, *contract.parts))
+    is_open = contract.is_open or next((each.is_open for each in contract.parts if each.is_open), None)
+    return (business_days_before(moment, ahead, is_open) if is_open else moment) // DAY
+
+
 def unit_of(books: Books, asset: bytes) -> int:
     """The smallest unit of an asset, as contracts count."""
     decimals: int = require_asset(books, asset).decimals
@@ -219,9 +257,11 @@ class _Tried(Observed):
     """Says 2 % of everything, and remembers what it was asked for."""
 
     asked: list[str] = field(default_factory=list)
+    moments_asked: list[int] = field(default_factory=list)
 
     def value(self, code: str, moment: int, term: str) -> int:
         self.asked.append(code)
+        self.moments_asked.append(moment)
         return ONE // 50
 
 
@@ -240,6 +280,8 @@ def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract:
         require_asset(books, asset_id(currency))
     if told.asked and not operation.publishers:
         raise Refused(Reason.BAD_CONTRACT, f"it names no publisher of {told.asked[0]}")
+    if (limit_day := needed(books).limit_day) and any(moment // DAY < limit_day for moment in told.moments_asked):
+        raise Refused(Reason.BAD_CONTRACT, f"statusDate: values before {day_text(limit_day)} may have retired")
     if contract.has(Gate.CONTRACT_TERMS_APPLY):
         _require_applied(contract)
     if contract.has(Gate.EVENTS_HAPPEN_ONCE):

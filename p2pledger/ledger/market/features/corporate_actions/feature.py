@@ -23,6 +23,7 @@ from p2pledger.ledger.market.feature import (
 from p2pledger.ledger.market.features.corporate_actions import bonds, reports, servicing, views
 from p2pledger.ledger.market.features.corporate_actions.invariants import check_actions
 from p2pledger.ledger.market.features.corporate_actions.record_dates import end_record_date
+from p2pledger.ledger.market.features.corporate_actions.retention import RETENTIONS
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table
@@ -63,5 +64,5 @@ CORPORATE_ACTIONS: Final = Feature(
     statement=NotApplicable("its payments are listed as movements, and its status is public"),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
-    retention=NotApplicable("its rows do not retire"),
+    retention=RETENTIONS,
 )

@@ -52,6 +52,7 @@ from p2pledger.ledger.market.conditions.debts import reserved_for_debts
 from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import same_party
+from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.ledger.market.features.corporate_actions.payout import pay_out
 from p2pledger.ledger.market.features.corporate_actions.redemption import next_round_ms, redeem_next
@@ -197,6 +198,7 @@ class AnnounceActionRule:
         before = books.row(ActionRow, ActionRow.key(identifier))
         if before is not None:
             _require_announced(before)
+        require_not_retired(books, identifier)
         _require_sound(row, calendar, place)
         _require_ex_day(row, before, place)
         if operation.kind is ActionKind.REDEMPTION:

@@ -35,5 +35,5 @@ DRAFTS: Final = Feature(
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
-    retention=NotApplicable("its rows do not retire"),
+    retention=NotApplicable("a draft deletes itself a week after its deadline"),
 )

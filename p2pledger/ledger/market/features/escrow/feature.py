@@ -12,6 +12,7 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.escrow import reports
 from p2pledger.ledger.market.features.escrow.invariants import check_escrows
+from p2pledger.ledger.market.features.escrow.retention import RETENTIONS
 from p2pledger.ledger.market.features.escrow.rules import RULES, EscrowRow, expire_escrow, pass_on
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.tables import Table
@@ -31,5 +32,5 @@ ESCROW: Final = Feature(
     statement=(StatusEvents(EscrowRow, lambda row: row.status.name.lower(), reports.accounts_concerned),),
     exposure=_CONDITIONAL,
     cash_ladder=_CONDITIONAL,
-    retention=NotApplicable("its rows do not retire"),
+    retention=RETENTIONS,
 )

@@ -27,6 +27,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.calendars import DAY_MS
 from p2pledger.ledger.market.conditions.held import holds_on
+from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -90,7 +91,7 @@ def _expiry_ms(row: EscrowRow) -> int:
 def _require_escrow(books: Books, identifier: bytes) -> EscrowRow:
     row = books.row(EscrowRow, identifier)
     if row is None:
-        raise Refused(Reason.UNKNOWN_ESCROW)
+        raise missing(books, identifier, Reason.UNKNOWN_ESCROW)
     if row.status is not EscrowStatus.OPEN:
         raise Refused(Reason.ESCROW_ENDED, rule=f"it is {row.status.name.lower()}")
     return row
@@ -125,6 +126,7 @@ class OpenEscrowRule:
         _require_sound(operation, place)
         if books.row(EscrowRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, identifier)
         spot = Spot(Bucket.ESCROWED, identifier)
         move(books, place, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
         row = EscrowRow(

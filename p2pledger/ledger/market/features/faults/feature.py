@@ -42,5 +42,5 @@ FAULTS: Final = Feature(
     statement=_UNCHANGED,
     exposure=_UNCHANGED,
     cash_ladder=_UNCHANGED,
-    retention=NotApplicable("its rows do not retire"),
+    retention=NotApplicable("a parked task is deleted when it is retried or cancelled"),
 )

@@ -13,6 +13,7 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.governance import rows, views
 from p2pledger.ledger.market.features.governance.progress import wake
+from p2pledger.ledger.market.features.governance.retention import RETENTIONS
 from p2pledger.ledger.market.features.governance.rulebook_view import rulebook
 from p2pledger.ledger.market.features.governance.rules import RULES
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -53,5 +54,5 @@ GOVERNANCE: Final = Feature(
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
-    retention=NotApplicable("its rows do not retire"),
+    retention=RETENTIONS,
 )

@@ -7,6 +7,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.ledger.market.features.governance.changes import decoded, questions_of, try_changes
 from p2pledger.ledger.market.features.governance.members import require_member
 from p2pledger.ledger.market.features.governance.progress import count_votes, require_powers
@@ -39,6 +40,7 @@ _MOST_PENDING: Final = 8
 def _require_room(books: Books, operation: Propose | Decree) -> None:
     if proposal_of(books, operation.id) is not None:
         raise Refused(Reason.IDENTIFIER_USED)
+    require_not_retired(books, operation.id)
     if sum(1 for _ in books.rows(PendingRow, PendingRow.prefix(operation.by))) >= _MOST_PENDING:
         raise Refused(Reason.BAD_PROPOSAL, f"a member has at most {_MOST_PENDING} proposals pending")
 
@@ -59,7 +61,7 @@ def _entered(
 def _require_open(books: Books, place: BlockContext, identifier: bytes) -> ProposalRow:
     row = proposal_of(books, identifier)
     if row is None:
-        raise Refused(Reason.UNKNOWN_PROPOSAL)
+        raise missing(books, identifier, Reason.UNKNOWN_PROPOSAL)
     if place.time_ms >= row.line.deadline_ms > 0:
         raise Refused(Reason.PROPOSAL_CLOSED, f"the deadline was {time_text(row.line.deadline_ms)}")
     if row.line.status is not ProposalStatus.OPEN:

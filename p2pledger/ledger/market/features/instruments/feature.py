@@ -14,6 +14,7 @@ from p2pledger.ledger.market.feature import (
     View,
 )
 from p2pledger.ledger.market.features.instruments import holder_rules, listing, mirrors, reports, views
+from p2pledger.ledger.market.features.instruments.retention import RETENTIONS
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import (
     AssetName,
@@ -34,5 +35,5 @@ INSTRUMENTS: Final = Feature(
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
-    retention=NotApplicable("its rows do not retire"),
+    retention=RETENTIONS,
 )

@@ -15,6 +15,7 @@ from typing import Any, ClassVar, Final
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.instruments import circulating, is_mirror
+from p2pledger.ledger.market.conditions.needed import first_kept_day
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.ledger.tables import Table, TableRow, register_of
@@ -22,6 +23,7 @@ from p2pledger.primitives.market.links import Reconcile
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import day_text
 
 __all__ = ["RULES", "Statement", "statement_key", "statements_of"]
 
@@ -64,7 +66,7 @@ class ReconcileRule:
     signed by   the depository
     needs       a mirror; a day (UTC) that has begun, of which nothing was stated yet
     changes     the statement is noted, beside what the ledger holds now
-    refuses     (unknown_asset, unknown_register), not_permitted, not_a_mirror, wrong_time
+    refuses     (unknown_asset, unknown_register), not_permitted, not_a_mirror, wrong_time, retired
     """
 
     def must_sign(self, books: Books, operation: Reconcile) -> Iterator[bytes]:
@@ -83,6 +85,8 @@ class ReconcileRule:
             raise Refused(Reason.NOT_A_MIRROR, f"nature of {asset_text(asset)}")
         if operation.day * _DAY_MS > place.time_ms:
             raise Refused(Reason.WRONG_TIME, "a statement is about a day that has begun")
+        if operation.day < (first_day := first_kept_day(books, asset)):
+            raise Refused(Reason.RETIRED, f"the statements before {day_text(first_day)}")
         key = statement_key(asset, operation.day)
         if books.row(Statement, key) is not None:
             raise Refused(Reason.WRONG_TIME, "a statement about this day is there")

@@ -8,14 +8,15 @@ from p2pledger.ledger.market.feature import (
     Feature,
     NotApplicable,
 )
-from p2pledger.ledger.market.features.links.rules import RULES, Crossing, Link, check_registers
+from p2pledger.ledger.market.features.links.retention import RETENTIONS
+from p2pledger.ledger.market.features.links.rules import RULES, Crossing, Link, RetiredCrossings, check_registers
 from p2pledger.ledger.tables import Flow
 
 _IMMEDIATE: Final = NotApplicable("units cross between registers in one transaction")
 
 LINKS: Final = Feature(
     name="links",
-    rows=(Link, Crossing, Flow),
+    rows=(Link, Crossing, Flow, RetiredCrossings),
     rules=RULES,
     scheduled_tasks={},
     views=(),
@@ -25,5 +26,5 @@ LINKS: Final = Feature(
     statement=NotApplicable("a crossing is listed as a departure and an arrival, and has no status"),
     exposure=_IMMEDIATE,
     cash_ladder=_IMMEDIATE,
-    retention=NotApplicable("its rows do not retire"),
+    retention=RETENTIONS,
 )

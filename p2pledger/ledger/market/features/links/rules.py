@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from itertools import chain
 from types import MappingProxyType
 from typing import Any, ClassVar, Final
 
@@ -27,12 +28,13 @@ from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.instruments import holds_until, is_mirror
 from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.queries import Finding, assets, rows
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
-from p2pledger.ledger.tables import Flow, Holding, Table, TableRow, asset_of, register_of
+from p2pledger.ledger.tables import Flow, Holding, PartRow, Table, TableRow, asset_of, register_of
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -81,6 +83,16 @@ class Crossing(TableRow):
     amount: int
     height: int
     time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class RetiredCrossings(PartRow):
+    """Under a source and a target asset: the sum of their retired crossings."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 73
+
+    amount: int
 
 
 def link_key(source: bytes, target: bytes, instrument: bytes) -> bytes:
@@ -196,6 +208,7 @@ class CrossRule:
             raise Refused(Reason.ABOVE_LINK_LIMIT, _link_text(source_register, target_register))
         if books.row(Crossing, operation.id) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, operation.id)
         for kept in (asset, target):
             permissions.require(books, place, account, operation.code, asset=kept, amount=amount)
         code = operation.code
@@ -282,8 +295,9 @@ def check_registers(version: Readable, since: Readable | None = None) -> list[Fi
     arrived: defaultdict[bytes, int] = defaultdict(int)
     departed: defaultdict[bytes, int] = defaultdict(int)
     crossed: defaultdict[bytes, int] = defaultdict(int)
-    for _, row in rows(version, Table.CROSSINGS):
-        crossing = Crossing.decode(row)
+    books = Books(version)
+    retired = [Crossing(b"", key[1:17], key[17:33], row.amount, 0, 0) for key, row in books.rows(RetiredCrossings)]
+    for crossing in chain(retired, (row for _, row in books.rows(Crossing))):
         source, target, amount = crossing.source, crossing.target, crossing.amount
         if source[:12] != target[:12] or source == target:
             what = "a crossing does not join two registers of one instrument"

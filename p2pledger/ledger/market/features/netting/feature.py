@@ -18,6 +18,7 @@ from p2pledger.ledger.market.features.netting.cycles import Brings, CycleRow, En
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.netting.guarantees import Guarantee, GuaranteeSum, review_guarantee
 from p2pledger.ledger.market.features.netting.invariants import check_netting
+from p2pledger.ledger.market.features.netting.retention import RETENTIONS, CycleRemains
 from p2pledger.ledger.market.features.netting.rules import RULES
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
@@ -50,6 +51,7 @@ NETTING: Final = Feature(
         Guarantee,
         GuaranteeSum,
         WrittenOff,
+        CycleRemains,
     ),
     rules=RULES,
     scheduled_tasks={
@@ -76,5 +78,5 @@ NETTING: Final = Feature(
     statement=NotApplicable("its movements are listed, and settlement reports the status of netted instructions"),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
-    retention=NotApplicable("its rows do not retire"),
+    retention=RETENTIONS,
 )

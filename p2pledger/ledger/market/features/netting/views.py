@@ -140,12 +140,13 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
             members.append(MemberLine(account, member.cap, cover, owes, member.is_in_default))
     is_gross = market.mode is NettingMode.GROSS
     numbers = range(market.cycle - is_gross, 0, -1)[:_MOST_CYCLES]
+    kept = [number for number in numbers if books.row(CycleRow, CycleRow.key(cycle_id(market, number)))]
     return NettingMarket(
         market.name,
         market.mode.name.lower(),
         market.terms,
         () if is_gross else tuple(sorted({*market.times, require_calendar(books, market.name).settlement_minute})),
-        tuple(_cycle_line(read, books, market, number) for number in numbers),
+        tuple(_cycle_line(read, books, market, number) for number in kept),
         operator_of(books, market),
         market.central_counterparty,
         market.money,

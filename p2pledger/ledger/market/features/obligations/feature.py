@@ -28,5 +28,5 @@ OBLIGATIONS: Final = Feature(
     statement=NotApplicable("payments are listed as movements; a statement reads open obligations from the view"),
     exposure=views.exposure,
     cash_ladder=views.cash_flows,
-    retention=NotApplicable("its rows do not retire"),
+    retention=NotApplicable("an obligation is deleted when nothing remains of it"),
 )

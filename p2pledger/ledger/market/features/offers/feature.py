@@ -30,5 +30,5 @@ OFFERS: Final = Feature(
     statement=(StatusEvents(OfferRow, lambda row: f"{row.lots} left", lambda books, key, row: (row.by, row.taker)),),
     exposure=_UNTIL_TAKEN,
     cash_ladder=_UNTIL_TAKEN,
-    retention=NotApplicable("its rows do not retire"),
+    retention=NotApplicable("an offer is deleted when it is taken, withdrawn or expired"),
 )

@@ -13,6 +13,7 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.orders import reports, views
 from p2pledger.ledger.market.features.orders.invariants import check_orders
+from p2pledger.ledger.market.features.orders.retention import RETENTIONS
 from p2pledger.ledger.market.features.orders.rules import RULES, expire_order
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
@@ -48,5 +49,5 @@ ORDERS: Final = Feature(
     statement=(StatusEvents(OrderRow, lambda row: row.status.name.lower(), reports.accounts_concerned),),
     exposure=_NO_DEBT,
     cash_ladder=_NO_DEBT,
-    retention=NotApplicable("its rows do not retire"),
+    retention=RETENTIONS,
 )

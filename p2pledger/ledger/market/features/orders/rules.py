@@ -28,6 +28,7 @@ from p2pledger.ledger.market.conditions.orders import (
 )
 from p2pledger.ledger.market.conditions.parties import accounts_of, has_role, party_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
+from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.ledger.market.features.orders.seizure import holdings_in, subject_of, take_all
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
@@ -79,6 +80,7 @@ class OrderRule:
         identifier = operation.id
         if books.row(OrderRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, identifier)
         for moment in (operation.expires_ms, operation.appeal_until_ms):
             if moment and moment < place.time_ms:
                 raise Refused(Reason.ORDER_EXPIRED)
@@ -121,7 +123,7 @@ class OrderRule:
 def _require_order(books: Books, identifier: bytes) -> OrderRow:
     row = books.row(OrderRow, identifier)
     if row is None:
-        raise Refused(Reason.UNKNOWN_ORDER)
+        raise missing(books, identifier, Reason.UNKNOWN_ORDER)
     return row
 
 

@@ -30,5 +30,5 @@ PARTIES: Final = Feature(
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
-    retention=NotApplicable("its rows do not retire"),
+    retention=NotApplicable("parties, their accounts and their claims are standing data"),
 )

@@ -14,6 +14,7 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.payments import money, reports, rules, views
 from p2pledger.ledger.market.features.payments.invariants import check_payments
+from p2pledger.ledger.market.features.payments.retention import RETENTIONS
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table
@@ -35,5 +36,5 @@ PAYMENTS: Final = Feature(
     ),
     exposure=reports.exposure,
     cash_ladder=NotApplicable("a waiting payment has left the payer's free money, and has no date for the payee"),
-    retention=NotApplicable("its rows do not retire"),
+    retention=RETENTIONS,
 )

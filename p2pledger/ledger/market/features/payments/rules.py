@@ -32,6 +32,7 @@ from typing import Any, ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.money import Money, note_paid_out, require_money
+from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -322,6 +323,7 @@ class PayAcrossRule:
             raise Refused(Reason.WRONG_TIME, "a payment waits until a moment to come")
         if books.row(Payment, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, identifier)
         for asset in (source_asset, target_asset):
             permissions.require(books, place, payer, operation.code, asset=asset, amount=amount)
         payment = Payment(
@@ -360,7 +362,7 @@ def _require_waiting(books: Books, account: bytes, identifier: bytes) -> Payment
     """A payment of this account, or of a customer of this bank, that waits."""
     payment = books.row(Payment, identifier)
     if payment is None or account not in (payment.payer, require_asset(books, payment.source_asset).issuer):
-        raise Refused(Reason.UNKNOWN_PAYMENT)
+        raise missing(books, identifier, Reason.UNKNOWN_PAYMENT)
     if payment.status is not PaymentStatus.WAITING:
         raise Refused(Reason.PAYMENT_OVER, f"it is {payment.status.name.lower()}")
     return payment

@@ -31,5 +31,5 @@ RECOVERY: Final = Feature(
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
-    retention=NotApplicable("its rows do not retire"),
+    retention=NotApplicable("an account keeps only its latest recovery"),
 )

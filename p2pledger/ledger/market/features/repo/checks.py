@@ -10,6 +10,7 @@ from p2pledger.ledger.market.conditions import holders
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
 from p2pledger.ledger.market.conditions.orders import OrderRow, name_of, orders_over
 from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.repo.cover import Pledge, Prices, pledges_of
 from p2pledger.ledger.market.features.repo.rows import (
     AgreementRow,
@@ -96,6 +97,7 @@ def require_unordered(books: Books, place: BlockContext, pledges: Iterable[Pledg
 def require_unused(books: Books, identifier: bytes) -> None:
     if books.row(RepoRow, RepoRow.key(identifier)) is not None:
         raise Refused(Reason.IDENTIFIER_USED)
+    require_not_retired(books, identifier)
 
 
 def require_unordered_side(books: Books, place: BlockContext, terms: AgreeRepoTerms, account: bytes) -> None:

@@ -27,10 +27,10 @@ from p2pledger.ledger.market.features.repo.rows import (
     RepoRow,
     RepoStatus,
     calendar_under,
-    derived_id,
     put_repo,
     require_agreement,
     require_repo,
+    unused_id,
 )
 from p2pledger.ledger.rule import (
     BlockContext,
@@ -323,7 +323,7 @@ class NovateRepoRule:
         permissions.require(books, place, operation.ccp, operation.code, asset=row.asset, amount=row.units)
         require(row.passes_title, "pledged collateral cannot be passed on")
         require(operation.ccp not in (row.seller, row.buyer), "the central counterparty is a side of the repo")
-        first, second = derived_id(row.id, b"seller"), derived_id(row.id, b"buyer")
+        first, second = unused_id(books, row.id, b"seller"), unused_id(books, row.id, b"buyer")
         put_repo(books, place, replace(row, status=RepoStatus.REPLACED, successors=(first, second)))
         for half in (
             replace(row, id=first, buyer=operation.ccp, paired_with=second, delay=ON_TIME),

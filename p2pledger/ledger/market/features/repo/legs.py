@@ -31,6 +31,7 @@ from p2pledger.ledger.market.features.repo.rows import (
     put_repo,
     require_agreement,
     require_repo,
+    unused_id,
 )
 from p2pledger.ledger.rule import (
     BlockContext,
@@ -116,15 +117,19 @@ def with_late_days(row: RepoRow, today: int) -> RepoRow:
 
 
 def _partner(books: Books, row: RepoRow, today: int) -> list[RepoRow]:
-    if not row.paired_with:
+    other = books.row(RepoRow, RepoRow.key(row.paired_with)) if row.paired_with else None
+    if other is None:  # It has none, or that one has ended and retired.
         return []
-    other = require_repo(books, row.paired_with)
     changes_rate = any(each.is_running and each.rate_day for each in (row, other))
     return [other] if other.paired_with == row.id and 0 < other.due_day <= today and not changes_rate else []
 
 
-def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery) -> list[RepoRow]:
-    """What a repo becomes by its next step. What has to move for that is added to the delivery."""
+def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery, successor: bytes = b"") -> list[RepoRow]:
+    """What a repo becomes by its next step. What has to move for that is added to the delivery.
+
+    ``successor`` is its identifier after a roll or a change of rate; by default the derived one.
+    """
+    successor = successor or derived_id(row.id, b"next")
     row, repaid = replace(row, delay=ON_TIME, noted_ms=place.time_ms), 0
     if not row.is_running and 0 < row.end_day < today:
         after = [replace(row, status=RepoStatus.CANCELLED)]
@@ -133,9 +138,11 @@ def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery) -> l
         repaid = 0 if row.repo_kind is RepoKind.PLEDGE else -row.cash
     elif row.rate_day:
         day = max(row.rate_day, row.owed_day)
-        after = _renewed(row, day, replace(row.owing(row.amount_due(place, day)), rate=row.next_rate))
+        after = _renewed(successor, row, day, replace(row.owing(row.amount_due(place, day)), rate=row.next_rate))
     elif row.roll_to:
-        after = _renewed(row, row.end_day, replace(row.owing(row.cash), end_day=max(row.roll_to, row.end_day)))
+        after = _renewed(
+            successor, row, row.end_day, replace(row.owing(row.cash), end_day=max(row.roll_to, row.end_day))
+        )
         repaid = row.amount_due(place, today) - row.cash
     else:
         after, repaid = [replace(row, status=RepoStatus.ENDED)], row.amount_due(place, today)
@@ -144,8 +151,7 @@ def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery) -> l
     return after
 
 
-def _renewed(old: RepoRow, day: int, new: RepoRow) -> list[RepoRow]:
-    identifier = derived_id(old.id, b"next")
+def _renewed(identifier: bytes, old: RepoRow, day: int, new: RepoRow) -> list[RepoRow]:
     return [
         replace(old, status=RepoStatus.REPLACED, end_day=day, successors=(identifier,)),
         replace(new, id=identifier, start_day=day, owed_day=day, rate_day=0, roll_to=0),
@@ -165,7 +171,7 @@ def release_idle_margin(books: Books, agreement: bytes, delivery: Delivery) -> b
 def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today: int) -> Delay | None:
     mark, delivery = books.mark(), Delivery()
     for row in group:
-        for after in step(place, row, today, delivery):
+        for after in step(place, row, today, delivery, unused_id(books, row.id, b"next")):
             put_repo(books, place, after)
     for row in group:
         _hand_on_partner(books, require_repo(books, row.id))
@@ -181,9 +187,10 @@ def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today:
 def _hand_on_partner(books: Books, row: RepoRow) -> None:
     """The partner of a repo that was renewed, or the partner's own successor, is paired with the new one."""
     if row.successors and row.paired_with:
-        partner = require_repo(books, row.paired_with)
-        partner = require_repo(books, partner.successors[0]) if partner.successors else partner
-        if partner.paired_with == row.id:
+        partner = books.row(RepoRow, RepoRow.key(row.paired_with))
+        if partner is not None and partner.successors:
+            partner = books.row(RepoRow, RepoRow.key(partner.successors[0]))
+        if partner is not None and partner.paired_with == row.id:
             books.put(RepoRow, RepoRow.key(partner.id), replace(partner, paired_with=row.successors[0]))
 
 

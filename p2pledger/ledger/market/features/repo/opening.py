@@ -29,10 +29,10 @@ from p2pledger.ledger.market.features.repo.rows import (
     AgreementRow,
     RepoRow,
     debts_under,
-    derived_id,
     put_agreement,
     put_repo,
     repos_under,
+    unused_id,
 )
 from p2pledger.ledger.rule import (
     BlockContext,
@@ -156,7 +156,7 @@ class OpenRepoRule:
         for number, first in enumerate(range(0, units, piece)):
             last = min(first + piece, units)
             share = cash * last // units - cash * first // units
-            identifier = derived_id(operation.id, bytes([number])) if number else operation.id
+            identifier = unused_id(books, operation.id, bytes([number])) if number else operation.id
             row = RepoRow(
                 identifier, operation.kind, seller, buyer, asset, last - first, terms.money, share, operation.rate,
                 terms.year_days, start_day, operation.end_day, operation.income,

@@ -9,6 +9,7 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.ledger.market.conditions.retired import is_retired, missing
 from p2pledger.ledger.market.features.contracts.lateness import outage_ms
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
@@ -279,6 +280,17 @@ def derived_id(identifier: bytes, label: bytes) -> bytes:
     return hashlib.sha256(b"p2pledger repo part" + identifier + label).digest()
 
 
+def unused_id(books: Books, identifier: bytes, label: bytes) -> bytes:
+    """Return ``derived_id`` for a new repo, derived again while it is taken.
+
+    After the duplicate window a salt can be used again, while repos that stem from its first use may still run.
+    """
+    while True:
+        identifier = derived_id(identifier, label)
+        if books.row(RepoRow, RepoRow.key(identifier)) is None and not is_retired(books, identifier):
+            return identifier
+
+
 def require_agreement(books: Books, identifier: bytes) -> AgreementRow:
     row = books.row(AgreementRow, AgreementRow.key(identifier))
     if row is None:
@@ -289,7 +301,7 @@ def require_agreement(books: Books, identifier: bytes) -> AgreementRow:
 def require_repo(books: Books, identifier: bytes) -> RepoRow:
     row = books.row(RepoRow, RepoRow.key(identifier))
     if row is None:
-        raise Refused(Reason.UNKNOWN_REPO)
+        raise missing(books, identifier, Reason.UNKNOWN_REPO)
     return row
 
 

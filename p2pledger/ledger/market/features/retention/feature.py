@@ -6,9 +6,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.market.conditions.needed import FirstKept, Needed
 from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds, horizon_day
 from p2pledger.ledger.market.feature import LONG_AGO_MS, Feature, NotApplicable, Retention
 from p2pledger.ledger.market.features.retention.rows import RetiredRoot, Sighting, Sweep, sighting_key
+from p2pledger.ledger.market.features.retention.survey import SURVEY, Survey
 from p2pledger.ledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
@@ -54,7 +56,7 @@ _NO_BUSINESS: Final = NotApplicable("only finished records retire")
 
 RETENTION: Final = Feature(
     name="retention",
-    rows=(RetiredIds, Horizon, Sweep, Sighting, RetiredRoot),
+    rows=(RetiredIds, Horizon, Sweep, Sighting, RetiredRoot, Needed, FirstKept, Survey),
     rules={},
     scheduled_tasks={},
     views=(),
@@ -65,6 +67,7 @@ RETENTION: Final = Feature(
     exposure=_NO_BUSINESS,
     cash_ladder=_NO_BUSINESS,
     retention=(
+        SURVEY,
         Retention(RetiredIds, _expired_ms, _forget_expired),
         Retention(Sighting, _outdated_ms, _forget_sighting),
     ),

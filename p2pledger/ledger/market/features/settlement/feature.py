@@ -8,7 +8,6 @@ from p2pledger.ledger.market.conditions.limits import LimitRow
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
-    NotApplicable,
     StatusEvents,
     View,
 )
@@ -30,6 +29,7 @@ from p2pledger.ledger.market.features.settlement.fails.outages import Outages, W
 from p2pledger.ledger.market.features.settlement.fails.parts import PartialConsent, Pieces
 from p2pledger.ledger.market.features.settlement.fails.penalties import assess_penalties
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty
+from p2pledger.ledger.market.features.settlement.fails.retention import RETENTIONS
 from p2pledger.ledger.market.features.settlement.fails.retries import retry_funded
 from p2pledger.ledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow
 from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
@@ -100,5 +100,5 @@ SETTLEMENT: Final = Feature(
     statement=(StatusEvents(InstructionRow, reports.status, reports.accounts_concerned),),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
-    retention=NotApplicable("its rows do not retire"),
+    retention=RETENTIONS,
 )

@@ -70,5 +70,5 @@ VALIDATORS: Final = Feature(
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
-    retention=NotApplicable("its rows do not retire"),
+    retention=NotApplicable("validator sets prove old blocks, and evidence bars a key for good"),
 )

@@ -1,0 +1,25 @@
+"""An escrow is finished when it is fulfilled, returned or expired."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.retired import remember
+from p2pledger.ledger.market.feature import Retention
+from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.text.dates import DAY_MS
+
+
+def _finished_ms(books: Books, key: bytes, row: EscrowRow) -> int | None:
+    return None if row.status is EscrowStatus.OPEN else row.ended_ms
+
+
+def _retire(books: Books, place: BlockContext, key: bytes, row: EscrowRow) -> int:
+    books.put(EscrowRow, key, None)
+    remember(books, place, key, row.expires_ms // DAY_MS)  # After that day its own expiry refuses it.
+    return 1
+
+
+RETENTIONS: Final = (Retention(EscrowRow, _finished_ms, _retire),)

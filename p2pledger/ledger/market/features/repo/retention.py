@@ -1,0 +1,38 @@
+"""A repo is finished when it has ended, was cancelled, replaced or closed out. Its master agreement stays."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.corporate_actions import needs_of_action
+from p2pledger.ledger.market.conditions.needed import Need
+from p2pledger.ledger.market.conditions.retired import remember
+from p2pledger.ledger.market.feature import Retention
+from p2pledger.ledger.market.features.repo.rows import DebtRow, RepoRow, repos_under
+from p2pledger.ledger.rule import BlockContext
+
+
+def _finished_ms(books: Books, key: bytes, row: RepoRow) -> int | None:
+    if row.is_open:
+        return None
+    # Its successors keep their collateral under its identifier, and regulatory orders find the pledge by its row.
+    if row.successors and row.pledged_under == row.id and not row.passes_title:
+        if any(each.pledged_under == row.id for each in repos_under(books, row.agreement)):
+            return None
+    return 0
+
+
+def _retire(books: Books, place: BlockContext, key: bytes, row: RepoRow) -> int:
+    books.put(RepoRow, key, None)
+    remember(books, place, row.id, row.start_day)
+    return 1
+
+
+def needs_of_debt(books: Books, place: BlockContext, key: bytes, row: DebtRow) -> Iterator[Need]:
+    """Manufactured income is collected by the terms of its corporate action."""
+    return needs_of_action(books, row.action)
+
+
+RETENTIONS: Final = (Retention(RepoRow, _finished_ms, _retire),)

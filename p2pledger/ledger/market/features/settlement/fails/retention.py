@@ -1,0 +1,73 @@
+"""When penalties and the other rows of late trades are finished, and which old records late trades may still read.
+
+A penalty is finished when it is paid and its instruction is no longer open: until then it keeps its day from being
+charged twice, and tells who may buy in.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.corporate_actions import MarketClaim, needs_of_action
+from p2pledger.ledger.market.conditions.needed import EVERY_SUBJECT, Need, needed
+from p2pledger.ledger.market.conditions.published import name_digest
+from p2pledger.ledger.market.feature import LONG_AGO_MS, Retention
+from p2pledger.ledger.market.features.settlement.fails.parts import PartialConsent
+from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.ledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.names import asset_text
+
+_PRICED: Final = (PenaltyStatus.CHARGED, PenaltyStatus.LAPSED)
+
+
+def _is_open(books: Books, instruction: bytes) -> bool:
+    row = books.row(InstructionRow, instruction)
+    return row is not None and row.is_open
+
+
+def _penalty_finished_ms(books: Books, key: bytes, row: Penalty) -> int | None:
+    return 0 if row.status in _PRICED and row.paid == row.amount and not _is_open(books, key[1:33]) else None
+
+
+def _consent_finished_ms(books: Books, key: bytes, row: PartialConsent) -> int | None:
+    """A consent for a security, or for all, is standing data: its scope has at most 16 bytes."""
+    return LONG_AGO_MS if any(key[49:65]) and not _is_open(books, key[33:65]) else None
+
+
+def _delete(books: Books, place: BlockContext, key: bytes, row: PartRow) -> int:
+    books.write(Table.FAILS, key, None)
+    return 1
+
+
+def needs_of_penalty(books: Books, place: BlockContext, key: bytes, row: Penalty) -> Iterator[Need]:
+    """It reads the price of its day, from whichever publishers the market has by then."""
+    if row.status not in _PRICED:
+        yield Need(name_digest(asset_text(row.asset)), row.day)
+
+
+def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> Iterator[Need]:
+    """A cancelled one counts too: its allocations or novated sides have its dates, and the survey may be past them."""
+    day = min(row.trade_day, row.settle_day)
+    if day < needed(books).limit_day and row.settlement is not Settlement.SETTLED:
+        if row.legs_there < row.leg_count and row.is_open:
+            yield Need(EVERY_SUBJECT, day)
+        yield from (Need(asset, day) for asset in dict.fromkeys(leg.asset for leg in legs_of(books, key)))
+
+
+def needs_of_late_leg(books: Books, place: BlockContext, key: bytes, row: LateLeg) -> Iterator[Need]:
+    yield Need(row.asset, min(row.trade_day, row.settle_day))
+
+
+def needs_of_claim(books: Books, place: BlockContext, key: bytes, row: MarketClaim) -> Iterator[Need]:
+    return needs_of_action(books, key[37:69])
+
+
+RETENTIONS: Final = (
+    Retention(Penalty, _penalty_finished_ms, _delete),
+    Retention(PartialConsent, _consent_finished_ms, _delete),
+)

@@ -1,0 +1,66 @@
+"""How long each kind of row lives. A kind that a feature gives a ``Retention`` needs no entry here."""
+
+from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.ledger.market.conditions.retired import Horizon
+from p2pledger.ledger.tables import PartRow
+
+STANDING = {
+    "accounts": "Account Asset Holding Lock Register FinalityRow",
+    # Validator sets prove old blocks to light clients, and evidence bars a key for good.
+    "validators": "ParameterRow ValidatorsRow EvidenceRow RulesRow Native Issued Stake Staked Period Attested "
+    "DecisionRow",
+    "parties": "Party Owner PartyAccount Lookalike Beneficiary Permission Claim Trusted",
+    "governance": "ArticleRow MemberRow ReaderRow VotingRuleRow OperatorRow BylawRow",
+    "recovery": "GuardiansRow RecoveryRow RecoveredRow",
+    "instruments": "InstrumentRow Accreditation Venue HolderRules HolderSum",
+    "calendars": "CalendarRow FormerCalendar",
+    "settlement": "LimitRow CommitmentRow Position FailRulesRow CategoryRow Mandate Outages",
+    "payments": "Money Attestation",
+    "links": "Link Flow RetiredCrossings",
+    "netting": "MarketRow Member Debt DefaultRow WrittenOff",
+    "corporate actions": "ClaimDays ClosedActions Resumed BondRow",
+    "repo": "AgreementRow AgreementOf",
+    "retention": "Horizon Sweep RetiredRoot Needed FirstKept Survey",
+}
+"""Their number follows the parties, assets and agreements of a network, and not the time for which it has run."""
+
+DELETED_WHEN_FINISHED = {
+    "accounts": "Encumbrance",
+    "governance": "PendingRow TimerRow HeightRow",
+    "recovery": "GuardiansChange",
+    "drafts": "DraftRow AccountDraft OpenDrafts",
+    "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
+    "settlement": "Statement Search MarketClaim LateLeg UseRow Debt Waiting Watch",
+    "offers": "OfferRow",
+    "payments": "Waiting",
+    "orders": "OrderOver",
+    "netting": "Short Gives Brings Guarantee GuaranteeSum",
+    "contracts": "Pledged MarginRow",
+    "corporate actions": "RecordDay OpenAction Entitled",
+    "repo": "DebtRow RepoUnder",
+    "faults": "Parked ParkedFor Backlog",
+}
+"""Their rules delete them, with or without retention."""
+
+DEPENDANTS = {
+    "governance": "OptionsRow NumberRow",
+    "settlement": "InstructionRow LegRow AffirmationRow Pieces",
+    "netting": "Net Entry",
+    "contracts": "ContractOf",
+    "corporate actions": "ActionOf",
+}
+"""They retire with their record."""
+
+RETIRING = {each.row for each in RETENTIONS} - {Horizon}  # Its pass is the survey.
+_KINDS = {(row.table, row.kind if issubclass(row, PartRow) else None): row for each in FEATURES for row in each.rows}
+
+
+def listed(lifetime):
+    """Return the kinds of rows that one of the tables above names."""
+    rows = {feature.name: {row.__name__: row for row in feature.rows} for feature in FEATURES}
+    return [rows[feature][name] for feature, names in lifetime.items() for name in names.split()]
+
+
+def kind_of(table, key):
+    """Return the kind of a row of the state; None for the queue of tasks, and for recent transactions."""
+    return _KINDS.get((table, key[0])) or _KINDS.get((table, None))
