@@ -217,6 +217,13 @@ cdef extern from "p2l.h" nogil:
                          uint8_t *available)
     int p2l_settle_due(p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,
                        p2l_moved *moved)
+    struct p2l_sweep:
+        uint64_t time_ms, before_ms, budget, cost, earliest_ms
+        uint8_t after[128]
+        size_t after_size
+        uint8_t *leaves
+        size_t size
+    int p2l_sweep_rows(p2l_state *state, unsigned table, p2l_sweep *sweep)
 
 cdef extern from "messagepack.h" nogil:
     struct p2l_reader:
@@ -1644,6 +1651,39 @@ cdef class Branch(_State):
             return moved.cost, copied(moved.movements, moved.size) if moved.size else b""
         finally:
             free(moved.movements)
+            self.leave()
+
+    def sweep(self, table, after, time_ms, before_ms, budget):
+        """Retires rows up to the first that it cannot decide: (cost, after, earliest_ms, leaves)."""
+        cdef p2l_state *state = self.enter()
+        cdef p2l_sweep sweep
+        cdef unsigned number
+        cdef bytes last
+        cdef list leaves = []
+        cdef size_t at = 0, length = 0
+        cdef int status
+        memset(&sweep, 0, sizeof(sweep))
+        try:
+            number = as_table(state, table)
+            last = as_bytes(after, "after")
+            if last:
+                last = as_key(state, number, last)
+            sweep.time_ms = as_uint64(time_ms, "time_ms")
+            sweep.before_ms = as_uint64(before_ms, "before_ms")
+            sweep.budget = as_uint64(budget, "budget")
+            sweep.earliest_ms = 2**64 - 1
+            sweep.after_size = len(last)
+            memcpy(sweep.after, pointer(last), sweep.after_size)
+            with nogil:
+                status = p2l_sweep_rows(state, number, &sweep)
+            self.finish(status)
+            while at < sweep.size:
+                memcpy(&length, sweep.leaves + at, sizeof(length))
+                leaves.append(copied(sweep.leaves + at + sizeof(length), length))
+                at += sizeof(length) + length
+            return sweep.cost, copied(sweep.after, sweep.after_size), sweep.earliest_ms, leaves
+        finally:
+            free(sweep.leaves)
             self.leave()
 
     def commit(self):

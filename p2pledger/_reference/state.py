@@ -340,6 +340,20 @@ class Branch:
             as_uint64(rules_version, "rules_version")
         return 0, b""
 
+    def sweep(
+        self, table: int, after: bytes, time_ms: int, before_ms: int, budget: int
+    ) -> tuple[int, bytes, int, list[bytes]]:
+        """Continues a pass of the retention sweep after a key (empty: from the start), up to a row that it cannot
+        decide. Returns the cost, the last key that is done, the earliest end of a kept row, and the retired leaves.
+
+        This one leaves all rows to the rules.
+        """
+        with self._owned() as tables:
+            _, after = tables.check_key(table, after) if after else tables.check_prefix(table, after)
+            for name, value in (("time_ms", time_ms), ("before_ms", before_ms), ("budget", budget)):
+                as_uint64(value, name)
+        return 0, after, 2**64 - 1, []
+
     def commit(self) -> Version:
         """Freezes the branch into a version. The branch is closed after it."""
         with self._owned() as tables:

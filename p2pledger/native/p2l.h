@@ -269,4 +269,17 @@ int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint
 int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,
                    struct p2l_moved *moved);
 
+/* Continues the sweep's pass over INSTRUCTIONS, or over the retired identifiers in SHARED (retirement.c), until a row is for the
+ * rules in Python or the cost reaches the budget. */
+struct p2l_sweep {
+    uint64_t time_ms, before_ms, budget;
+    uint64_t cost, earliest_ms; /* the earliest end of a row that was kept; the caller starts it at UINT64_MAX */
+    uint8_t after[P2L_KEY_WIDTH_MAX]; /* the last key that is done */
+    size_t after_size;                /* 0 at the start of a pass */
+    uint8_t *leaves;                  /* of the retired rows, each after its length as a size_t; to be freed by the caller */
+    size_t size, capacity;
+    int status;
+};
+int p2l_sweep_rows(struct p2l_state *state, unsigned table, struct p2l_sweep *sweep);
+
 #endif

@@ -20,7 +20,7 @@ def pieces_of(books: Books, key: bytes, row: InstructionRow) -> list[bytes]:
     made = [part_id(key, number + 1) for number in range(pieces.parts + pieces.allocations)]
     if row.rule == NOVATED:
         made += sorted({side_id(key, side) for leg in legs_of(books, key) for side in (leg.giver, leg.taker)})
-    return made
+    return [each for each in made if books.read(InstructionRow.table, each) is not None]  # A side may have retired.
 
 
 def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from p2pledger._reference import StateReleased
+from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -269,3 +270,16 @@ def test_instructions_entered_in_bulk(compiled: ModuleType) -> None:
     count = until_it_succeeds(compiled, settle)
     assert count > 10
     fail_each_allocation(compiled, settle, count)
+
+    finished, later = settled.commit(), (market.now_ms + 3 * DAY_MS, market.now_ms + 2 * DAY_MS, 10**6)
+    swept = finished.branch()
+    result = swept.sweep(Table.INSTRUCTIONS, b"", *later)
+    assert len(result[3]) == 40, "four trades of ten rows"
+
+    def retire() -> None:
+        branch = finished.branch()
+        assert branch.sweep(Table.INSTRUCTIONS, b"", *later) == result
+        compiled._fail_allocations_after(-1)
+        assert branch.root() == swept.root()
+
+    fail_each_allocation(compiled, retire, until_it_succeeds(compiled, retire))

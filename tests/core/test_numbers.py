@@ -8,12 +8,20 @@ from pathlib import Path
 
 import p2pledger
 from p2pledger.ledger.containment import BULK_OPERATIONS
-from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays
+from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays, MarketClaim
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
+from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds
 from p2pledger.ledger.market.features.netting import cycles
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
+from p2pledger.ledger.market.features.netting.guarantees import Guarantee
+from p2pledger.ledger.market.features.retention.feature import PAGE_COST
+from p2pledger.ledger.market.features.retention.instructions import CORE_ROW_COST, MAX_CYCLES
+from p2pledger.ledger.market.features.retention.rows import PieceOf
 from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow
 from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
+from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.ledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.ledger.market.features.settlement.match_index import MAX_SIMILAR
 from p2pledger.ledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
 from p2pledger.ledger.market.features.settlement.rows import (
@@ -24,6 +32,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     Settlement,
 )
 from p2pledger.ledger.market.holdings.due import DueKind, Parked
+from p2pledger.ledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
@@ -65,6 +74,20 @@ def rendered() -> str:
         "ORDERED_ACCOUNT": int(AccountFlag.ORDERED),
         "DUE_PER_BLOCK": 1 + [field.name for field in fields(Parameters)].index("due_per_block"),
     }
+    retention = {
+        "PACKED_MAX_ENTRIES": MAX_ENTRIES,
+        "RETIRED_IDS": RetiredIds.kind,
+        "RETIRED_HORIZON": Horizon.kind,
+        "RETIRED_PIECE_OF": PieceOf.kind,
+        "RETIRED_ROW_COST": CORE_ROW_COST,
+        "RETIRED_PAGE_COST": PAGE_COST,
+        "RETIRED_MAX_CYCLES": MAX_CYCLES,
+        "FAILS_PIECES": Pieces.kind,
+        "FAILS_PENALTY": Penalty.kind,
+        "ACTIONS_MARKET_CLAIM": MarketClaim.kind,
+        "ACTIONS_LATE_LEG": LateLeg.kind,
+        "NETTING_GUARANTEE": Guarantee.kind,
+    }
     groups = (
         ("The first rules version of each gate", {f"GATE_{gate.name}": gate.since for gate in Gate}),
         ("Operations", {name: kind.code for name, kind in operations.items()}),
@@ -83,6 +106,7 @@ def rendered() -> str:
         ("Modes of netting", {f"NETTING_{mode.name}": int(mode) for mode in NettingMode}),
         ("Phases of a netting cycle", {f"PHASE_{phase.name}": int(phase) for phase in cycles.Phase}),
         ("Kinds of rows of netting, and what else a cycle reads", netting),
+        ("Retention, and the kinds of rows that keep an instruction in the state", retention),
         ("Who instructs", {f"ORIGIN_{origin.name}": int(origin) for origin in Origin}),
         ("Where an instruction stands", {status.name: int(status) for status in _STATUSES}),
         ("Limits of instructions, the version of their rules, and the kind of rows with days of market claims", limits),

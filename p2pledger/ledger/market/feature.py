@@ -120,6 +120,8 @@ class UnknownFlows:
 
 LONG_AGO_MS: Final = 1
 """The finish time of a row that may retire at once."""
+ROW_COST: Final = 32
+"""The cost of a row that Python reads or retires, in the units of the sweep's budget."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,11 +133,14 @@ class Retention:
     ``retire``       (books, place, key, row): deletes it, its dependants and its index rows, and returns the cost in
                      rows. It may do a bounded part, and is then called again. If it writes nothing, the row stays
                      until a later pass
+    ``is_in_core``   ``Branch.sweep`` visits most of these rows. Reading one costs 1 instead of ``ROW_COST``, and
+                     ``retire`` returns its cost in those units
     """
 
     row: type[Row]
     finished_ms: Callable[[Books, bytes, Any], int | None]
     retire: Callable[[Books, BlockContext, bytes, Any], int]
+    is_in_core: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,8 @@ The sweep comes before the scheduled tasks, so a retired row is a row of the par
 and leave in the same block. It is no task, uses none of their budget, and is never a backlog.
 
 A fault in a feature's declaration (``ledger/containment.py``) leaves that row in the state, and the pass continues.
+
+The core makes the same visits at the same cost (``native/market/retirement.c``): keep both in sync.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from p2pledger.ledger.containment import Fault, contain, is_compiled
 from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
 from p2pledger.ledger.market.conditions.retired import Horizon, horizon_day
-from p2pledger.ledger.market.feature import LONG_AGO_MS, Retention
+from p2pledger.ledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
 from p2pledger.ledger.market.features.retention.rows import RetiredRoot, Sighting, Sweep, leaf_of, sighting_key
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.holdings.packed import Page
@@ -41,7 +43,6 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 BUDGET: Final = 8_192
 """The cost of one block's sweep, in units of about a microsecond. The last row may exceed it."""
-_PYTHON_COST: Final = 32
 _FAULT_COST: Final = BUDGET // 16
 _MIN_INTERVAL_MS: Final = 3_600_000
 _MAX_CALENDARS: Final = 256
@@ -156,6 +157,10 @@ class _Run:
         """Visit the rows after a key. Return the last key that is done, or None at the end of the rows."""
         table, prefix = kind.row.table, kind.row.prefix() if issubclass(kind.row, PartRow) else b""
         while self.spent < BUDGET:
+            if kind.is_in_core and self._in_bulk:
+                after = self._in_core(table, after, before_ms)
+                if self.spent >= BUDGET:
+                    break
             page = self._branch.scan(table, prefix, after or None, 1)
             if not page:
                 return None
@@ -164,7 +169,8 @@ class _Run:
             try:
                 books, cost = self._visit(kind, key, value, before_ms)
             except Exception as error:
-                self.faults.append(contain(error, self._place, f"retention of {kind.row.__name__}", key))
+                item, is_final = f"retention of {kind.row.__name__}", self._in_bulk or not kind.is_in_core
+                self.faults.append(contain(error, self._place, item, key, is_final=is_final))
                 books, cost = None, _FAULT_COST
             self.spent += cost
             if books is None:
@@ -173,10 +179,19 @@ class _Run:
                 self._post(books)
         return after
 
+    def _in_core(self, table: Table, after: bytes, before_ms: int) -> bytes:
+        """Let the core visit rows up to the first that it leaves to Python. Return the last key that is done."""
+        budget = BUDGET - self.spent
+        cost, after, earliest_ms, retired = self._branch.sweep(table, after, self._place.time_ms, before_ms, budget)
+        self.spent += cost
+        self._earliest_ms = min(self._earliest_ms, earliest_ms)
+        self.retired += retired
+        return after
+
     def _visit(self, kind: Retention, key: bytes, value: bytes, before_ms: int) -> tuple[Books | None, int]:
         """Return the writes for one row, if there are any, and the cost."""
-        books, place, table, unit = Books(self._branch), self._place, kind.row.table, _PYTHON_COST
-        row = decoded_row(kind.row, value)
+        books, place, table = Books(self._branch), self._place, kind.row.table
+        row, unit = decoded_row(kind.row, value), 1 if kind.is_in_core else ROW_COST
         finished_ms, seen = kind.finished_ms(books, key, row), b""
         if finished_ms is None:
             return None, unit
@@ -184,11 +199,11 @@ class _Run:
             seen = sighting_key(table, key, value)
             if (sighting := books.row(Sighting, seen)) is None:
                 books.put(Sighting, seen, Sighting(int(table), key, place.time_ms))
-                return books, _PYTHON_COST
+                return books, ROW_COST
             finished_ms = sighting.time_ms
         if finished_ms > before_ms:
             self._earliest_ms = min(self._earliest_ms, finished_ms)
-            return None, _PYTHON_COST if seen else unit
+            return None, ROW_COST if seen else unit
         cost = unit * (1 + kind.retire(books, place, key, row))
         books.encode_rows()
         if not any(data != self._branch.get(*where) for where, data in _writes(books).items()):

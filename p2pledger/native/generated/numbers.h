@@ -288,6 +288,22 @@ enum {
     DUE_PER_BLOCK = 29,
 };
 
+/* Retention, and the kinds of rows that keep an instruction in the state. */
+enum {
+    PACKED_MAX_ENTRIES = 64,
+    RETIRED_IDS = 60,
+    RETIRED_HORIZON = 61,
+    RETIRED_PIECE_OF = 65,
+    RETIRED_ROW_COST = 2,
+    RETIRED_PAGE_COST = 4,
+    RETIRED_MAX_CYCLES = 8,
+    FAILS_PIECES = 4,
+    FAILS_PENALTY = 5,
+    ACTIONS_MARKET_CLAIM = 7,
+    ACTIONS_LATE_LEG = 19,
+    NETTING_GUARANTEE = 11,
+};
+
 /* Who instructs. */
 enum {
     ORIGIN_PARTY = 0,

@@ -284,7 +284,7 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
         !p2l_instruction_begin(&row, operation) || !may_instruct(dealings, &row))
         return 0;
     instruction_id(operation, row.id);
-    if (p2l_state_get(state, INSTRUCTIONS, row.id, &present))
+    if (p2l_state_get(state, INSTRUCTIONS, row.id, &present) || !p2l_is_no_duplicate(state, row.id, row.trade_day))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
     if (calendar == NULL || !set_day(dealings, calendar, &row))

@@ -50,6 +50,9 @@ static inline void p2l_dealings_free(struct p2l_dealings *dealings)
 int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation);
 int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation);
 
+/* Whether a new record is dated within the duplicate window, and no retired one had its identifier (retirement.c). */
+int p2l_is_no_duplicate(const struct p2l_state *state, const uint8_t id[32], uint64_t day);
+
 /* Settles an instruction that is a principal. 1 if it has; else 0, and what was written of it is to be taken back. */
 int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t operation, uint64_t *cost);
 

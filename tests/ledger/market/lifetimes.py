@@ -2,6 +2,7 @@
 
 from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.ledger.market.conditions.retired import Horizon
+from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.ledger.tables import PartRow
 
 STANDING = {
@@ -44,14 +45,15 @@ DELETED_WHEN_FINISHED = {
 
 DEPENDANTS = {
     "governance": "OptionsRow NumberRow",
-    "settlement": "InstructionRow LegRow AffirmationRow Pieces",
+    "settlement": "LegRow AffirmationRow Pieces",
     "netting": "Net Entry",
     "contracts": "ContractOf",
     "corporate actions": "ActionOf",
+    "retention": "PieceOf",
 }
 """They retire with their record."""
 
-RETIRING = {each.row for each in RETENTIONS} - {Horizon}  # Its pass is the survey.
+RETIRING = {each.row for each in RETENTIONS} - {Horizon, Pieces}  # Their passes survey and mark other rows.
 _KINDS = {(row.table, row.kind if issubclass(row, PartRow) else None): row for each in FEATURES for row in each.rows}
 
 

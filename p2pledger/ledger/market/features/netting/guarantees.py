@@ -179,7 +179,9 @@ def _schedule_review(books: Books, place: BlockContext, market: MarketRow, side:
 
 def review_guarantee(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: reviews one side. The cost is the number of its legs."""
-    row, legs = require_instruction(books, reference), legs_of(books, reference)
+    row, legs = books.row(InstructionRow, reference), legs_of(books, reference)
+    if row is None:
+        return 1  # It was released, and retired while this task was delayed.
     market = market_of(books, row.calendar)
     assert market is not None, "the state is broken: a side has no market"
     account = account_facing(market, legs)

@@ -9,11 +9,14 @@ from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.needed import FirstKept, Needed
 from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds, horizon_day
 from p2pledger.ledger.market.feature import LONG_AGO_MS, Feature, NotApplicable, Retention
-from p2pledger.ledger.market.features.retention.rows import RetiredRoot, Sighting, Sweep, sighting_key
+from p2pledger.ledger.market.features.retention import instructions
+from p2pledger.ledger.market.features.retention.rows import PieceOf, Remnant, RetiredRoot, Sighting, Sweep, sighting_key
 from p2pledger.ledger.market.features.retention.survey import SURVEY, Survey
 from p2pledger.ledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
+
+PAGE_COST: Final = 4
 
 
 def _unexpired(books: Books, page: RetiredIds) -> bytes:
@@ -28,7 +31,7 @@ def _expired_ms(books: Books, key: bytes, page: RetiredIds) -> int | None:
 def _forget_expired(books: Books, place: BlockContext, key: bytes, page: RetiredIds) -> int:
     entries = _unexpired(books, page)
     books.put(RetiredIds, key, RetiredIds(entries) if entries else None)
-    return 1
+    return PAGE_COST
 
 
 def _outdated_ms(books: Books, key: bytes, sighting: Sighting) -> int | None:
@@ -56,7 +59,7 @@ _NO_BUSINESS: Final = NotApplicable("only finished records retire")
 
 RETENTION: Final = Feature(
     name="retention",
-    rows=(RetiredIds, Horizon, Sweep, Sighting, RetiredRoot, Needed, FirstKept, Survey),
+    rows=(RetiredIds, Horizon, Sweep, Sighting, RetiredRoot, PieceOf, Remnant, Needed, FirstKept, Survey),
     rules={},
     scheduled_tasks={},
     views=(),
@@ -67,8 +70,9 @@ RETENTION: Final = Feature(
     exposure=_NO_BUSINESS,
     cash_ladder=_NO_BUSINESS,
     retention=(
+        *instructions.RETENTIONS,
         SURVEY,
-        Retention(RetiredIds, _expired_ms, _forget_expired),
+        Retention(RetiredIds, _expired_ms, _forget_expired, is_in_core=True),
         Retention(Sighting, _outdated_ms, _forget_sighting),
     ),
 )

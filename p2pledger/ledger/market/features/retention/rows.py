@@ -53,6 +53,32 @@ class RetiredRoot(PartRow):
     root: bytes
 
 
+@dataclass(frozen=True, slots=True)
+class PieceOf(PartRow):
+    """Under a part or an allocation: the instruction that it was cut from."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 65
+
+    original: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Remnant(PartRow):
+    """Under a retired instruction of which legs, affirmations or successors are left.
+
+    The successors are its first ``pieces`` parts and allocations, and its ``sides`` with a central counterparty.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 66
+
+    pair: bytes
+    trade_day: int
+    pieces: int = 0
+    sides: tuple[bytes, ...] = ()
+
+
 def leaf_of(table: int, key: bytes, value: bytes) -> bytes:
     """Return the leaf of a retired row. The table fixes the width of the key."""
     return bytes((table,)) + key + value

@@ -14,6 +14,7 @@ from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import has_role, same_party
+from p2pledger.ledger.market.conditions.retired import require_in_window, require_not_retired
 from p2pledger.ledger.market.features.settlement.agreement import (
     IN_DEFAULT,
     close,
@@ -78,7 +79,7 @@ class InstructRule:
     changes     the instruction, its legs, its participants, its item in the queue; with all legs there it is accepted,
                 and matched with a waiting instruction of the counterparty, if one says the same; it is rejected if an
                 account in its legs has defaulted in its market
-    refuses     not_permitted, expelled, identifier_used, unknown_account, self_trade, unknown_calendar,
+    refuses     not_permitted, expelled, identifier_used, before_window, unknown_account, self_trade, unknown_calendar,
                 bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
                 venue_off, over_limit
     """
@@ -92,6 +93,8 @@ class InstructRule:
         identifier = operation.id
         if books.row(InstructionRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, identifier)
+        require_in_window(books, operation.trade_day)
         origin = operation.origin
         if origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
             raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
@@ -136,9 +139,9 @@ class AddLegsRule:
     signed by   by
     needs       an instruction that lacks legs; the number of the next leg; the settlement day still to come
     changes     the legs, the participants; with the last leg the instruction is entered, as under *instruct*
-    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, bad_legs, expelled,
-                for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off;
-                with the last one: bad_value_date, late, over_limit
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, bad_legs, expelled,
+                for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off; with the last one:
+                bad_value_date, late, over_limit
     """
 
     def must_sign(self, books: Books, operation: AddLegs) -> Iterator[bytes]:
@@ -164,8 +167,8 @@ class AffirmRule:
     needs       an accepted instruction that is not locked; the digest over its days and all of its legs, or from
                 rules version 5 on all but the fees of other parties
     changes     the participant's row; the instruction is matched if this was the agreement that it waited for
-    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable, bad_legs,
-                bad_netting, expelled, over_limit
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
+                bad_legs, bad_netting, expelled, over_limit
     """
 
     def must_sign(self, books: Books, operation: Affirm) -> Iterator[bytes]:
@@ -210,7 +213,7 @@ class SetHoldRule:
     signed by   party
     needs       an instruction that is not locked
     changes     the participant's hold flag
-    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable
     """
 
     def must_sign(self, books: Books, operation: SetHold) -> Iterator[bytes]:
@@ -242,7 +245,7 @@ class CancelRule:
     signed by   by
     needs       an instruction that is not locked
     changes     the participant's wish; with the last one needed the instruction is cancelled, and leaves the queue
-    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable,
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
                 not_a_participant
     """
 

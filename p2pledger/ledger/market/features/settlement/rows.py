@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
+from p2pledger.ledger.market.conditions.retired import missing
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Table, TableRow
@@ -250,10 +251,10 @@ class InstructionRow(TableRow):
 
 
 def require_instruction(books: Books, identifier: bytes) -> InstructionRow:
-    """The row of exactly this instruction; ``unknown_instruction`` where there is none."""
+    """The row of exactly this instruction; ``retired`` or ``unknown_instruction`` where there is none."""
     row = books.row(InstructionRow, identifier)
     if row is None:
-        raise Refused(Reason.UNKNOWN_INSTRUCTION)
+        raise missing(books, identifier, Reason.UNKNOWN_INSTRUCTION)
     return row
 
 
@@ -300,10 +301,15 @@ def with_due(
 
 
 def legs_of(books: Books, identifier: bytes) -> list[LegRow]:
-    """The legs that are there, in order. They are numbered without a gap."""
+    """The legs that are there, in order. They are numbered without a gap.
+
+    With retention, the second half of a pair has no rows for legs that repeat those of its principal.
+    """
     legs: list[LegRow] = []
     while (leg := books.row(LegRow, leg_key(identifier, len(legs)))) is not None:
         legs.append(leg)
+    if not legs and (row := books.row(InstructionRow, identifier)) is not None and not row.is_principal:
+        return legs_of(books, row.pair)
     return legs
 
 

@@ -338,8 +338,8 @@ class LockInstructionRule:
                 cut-off has not passed; permission, venue and eligibility for every leg; the free units of every giver
     changes     what is given moves from free to settling; the moment, the rules' version and the calendar's times are
                 written; it is due at its settlement time
-    refuses     not_permitted, unknown_instruction, not_a_participant, irrevocable, instruction_closed, bad_legs,
-                not_matched, on_hold, late, venue_off, not_permitted, insufficient_free, the guards
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, irrevocable, instruction_closed,
+                bad_legs, not_matched, on_hold, late, venue_off, not_permitted, insufficient_free, the guards
     """
 
     def must_sign(self, books: Books, operation: LockInstruction) -> Iterator[bytes]:
@@ -362,8 +362,8 @@ class SettleRule:
     signed by   by
     needs       what *lock_instruction* needs, unless it is locked; the opening of its settlement day
     changes     all units to their takers; the instruction is settled, and final
-    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, as *lock_instruction*,
-                too_early, quarantined, orders of authority
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, as
+                *lock_instruction*, too_early, quarantined, orders of authority
     """
 
     def must_sign(self, books: Books, operation: Settle) -> Iterator[bytes]:

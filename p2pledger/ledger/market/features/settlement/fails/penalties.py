@@ -43,7 +43,6 @@ from p2pledger.ledger.market.features.settlement.rows import (
     legs_of,
     participants_of,
     put_instruction,
-    require_instruction,
 )
 from p2pledger.ledger.market.holdings.backlog import backlog_of
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
@@ -156,7 +155,8 @@ def note_part(books: Books, place: BlockContext, identifier: bytes, row: Instruc
 
 def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: drops or prices an instruction's penalties after a cut-off. The cost is their number."""
-    row = require_instruction(books, reference)
+    if (row := books.row(InstructionRow, reference)) is None:
+        return 1  # It had no penalty left, and retired while this task was delayed.
     calendar = require_calendar(books, row.calendar)
     penalties = list(books.rows(Penalty, Penalty.prefix(reference)))
     is_blocked = place.has(Gate.NO_FAULT_NO_PENALTY) and _is_blocked(books, place, legs_of(books, reference))

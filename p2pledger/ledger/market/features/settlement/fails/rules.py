@@ -137,7 +137,7 @@ class AllowPartialRule:
     needs       a security, where a least quantity is given; where an instruction is named, one that is not locked, has
                 one delivery, and in which the account gives or receives that delivery
     changes     the account's consent, also for trades that are open
-    refuses     not_permitted, unknown_asset, bad_part, unknown_instruction, instruction_closed, irrevocable,
+    refuses     not_permitted, unknown_asset, bad_part, unknown_instruction, retired, instruction_closed, irrevocable,
                 not_a_participant
     """
 
@@ -168,8 +168,8 @@ class SettlePartRule:
     needs       an instruction with one delivery that is not locked; the consent of every side to a part of this size;
                 for the part, what *settle* needs
     changes     the part is a new instruction, settled and final; the original keeps the rest
-    refuses     not_permitted, unknown_instruction, not_a_participant, instruction_closed, irrevocable, bad_part,
-                as *settle*
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
+                bad_part, as *settle*
     """
 
     def must_sign(self, books: Books, operation: SettlePart) -> Iterator[bytes]:
@@ -193,7 +193,7 @@ class AllocateBlockRule:
                 add up to it; of each other side its signature, or, if all sub-accounts belong to the block account's
                 party and that account is no member of the market, its consent to parts of these sizes
     changes     the block is cancelled; each allocation is matched, affirmed, and due when the block was
-    refuses     not_permitted, unknown_instruction, instruction_closed, irrevocable, not_matched, bad_part,
+    refuses     not_permitted, unknown_instruction, retired, instruction_closed, irrevocable, not_matched, bad_part,
                 not_a_participant, zero_amount, self_trade
     """
 

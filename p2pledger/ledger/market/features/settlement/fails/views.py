@@ -97,7 +97,8 @@ def price_tasks(read: Reading, items: list[DueItem], accounts: set[bytes]) -> It
     """The reference prices that penalties wait for, each once. They name no trade, which publishers may not read."""
     missing: dict[tuple[bytes, bytes, int], int] = {}
     for item in items:
-        rules = fail_rules_of(read.books, require_instruction(read.books, item.reference).calendar)
+        row = read.books.row(InstructionRow, item.reference)
+        rules = None if row is None else fail_rules_of(read.books, row.calendar)
         for publisher in accounts.intersection(rules.publishers if rules else ()):
             for _, penalty in read.books.rows(Penalty, Penalty.prefix(item.reference)):
                 if penalty.status is PenaltyStatus.UNPRICED:

@@ -1,0 +1,264 @@
+/* The duplicate check, and the sweep's passes over instructions and retired identifiers.
+ *
+ * The references are ledger/market/sweep.py for a pass and its cost, features/retention/ for the rows that retire, and
+ * conditions/retired.py for the identifiers. A pass stops before the first row that it leaves to Python. */
+
+#include "market/trades.h"
+
+#include "allocator.h"
+#include "market/matching.h"
+#include "state/packed.h"
+
+enum { KEY = P2L_PACKED_KEY, ID = 16, ENTRY = ID + 4, CYCLE_ID = 20, DAY_MS = 86400000 };
+static const uint8_t IDS_PREFIX[1] = {RETIRED_IDS};
+static const struct p2l_packed IDS = {{IDS_PREFIX, 1}, ID, ENTRY - ID};
+
+/* What became of a row. After CHANGED it is visited again, if it is still there. */
+enum verdict { FOR_PYTHON, KEPT, CHANGED };
+
+/* Identifiers --------------------------------------------------------------------------------------------------- */
+
+static uint32_t day_in(const uint8_t *value)
+{
+    return (uint32_t)value[0] << 24 | (uint32_t)value[1] << 16 | (uint32_t)value[2] << 8 | value[3];
+}
+
+/* 1; 0 if retention was never on; -1 if the row cannot be read. */
+static int read_horizon(const struct p2l_state *state, uint64_t *day)
+{
+    const uint8_t key[KEY] = {RETIRED_HORIZON};
+    struct p2l_span row;
+    struct p2l_reader reader;
+    if (p2l_state_width(state, SHARED) != KEY || !p2l_state_get(state, SHARED, key, &row))
+        return 0;
+    reader = p2l_reader_over(row);
+    return p2l_read_versioned(&reader, 2) && p2l_read_uint(&reader, day) ? 1 : -1;
+}
+
+int p2l_is_no_duplicate(const struct p2l_state *state, const uint8_t id[32], uint64_t day)
+{
+    const uint8_t *value;
+    uint64_t horizon;
+    int found = read_horizon(state, &horizon);
+    if (found <= 0)
+        return found == 0;
+    found = p2l_packed_find(state, &IDS, id, &value);
+    return day >= horizon && (found == 0 || (found > 0 && day_in(value) < horizon));
+}
+
+static enum verdict visit_page(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t *key, struct p2l_span row)
+{
+    uint8_t kept[PACKED_MAX_ENTRIES * ENTRY];
+    struct p2l_span entries;
+    uint64_t horizon;
+    size_t size = 0;
+    if (read_horizon(state, &horizon) != 1 || !p2l_packed_entries(&IDS, row, &entries))
+        return FOR_PYTHON;
+    for (size_t at = 0; at < entries.size; at += ENTRY)
+        if (day_in(entries.data + at + ID) >= horizon) {
+            memcpy(kept + size, entries.data + at, ENTRY);
+            size += ENTRY;
+        }
+    if (size == entries.size)
+        return KEPT;
+    sweep->status = p2l_packed_write(state, key, kept, size);
+    sweep->cost += RETIRED_PAGE_COST;
+    return CHANGED;
+}
+
+/* Instructions -------------------------------------------------------------------------------------------------- */
+
+static int has_rows(const struct p2l_state *state, unsigned table, uint8_t kind, const uint8_t *name, size_t size)
+{
+    uint8_t prefix[KEY] = {kind};
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    memcpy(prefix + 1, name, size);
+    p2l_cursor_open(&cursor, state, table, prefix, 1 + size, NULL);
+    return p2l_cursor_next(&cursor, &key, &row);
+}
+
+/* Whether a guarantee names the instruction, or its legs cannot be read. */
+static int is_guaranteed(const struct p2l_state *state, const uint8_t market[16], const uint8_t id[32])
+{
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    struct p2l_span row;
+    uint8_t key[KEY] = {NETTING_GUARANTEE};
+    int count;
+    if (!has_rows(state, NETTING, NETTING_GUARANTEE, market, 16))
+        return 0;
+    count = p2l_legs_of(state, id, legs, P2L_LEGS_MAX);
+    memcpy(key + 1, market, 16);
+    memcpy(key + 49, id, 32);
+    for (int i = 0; i < 2 * count; i++) {
+        memcpy(key + 17, i % 2 ? legs[i / 2].taker : legs[i / 2].giver, 32);
+        if (p2l_state_get(state, NETTING, key, &row))
+            return 1;
+    }
+    return count < 0;
+}
+
+/* 1 if a cycle may list the instruction, else 0; -1 if a cycle cannot be read. */
+static int is_in_cycle(const struct p2l_state *state, const uint8_t market[16], const struct p2l_instruction *row)
+{
+    uint8_t prefix[1 + 16] = {NETTING_CYCLE}, entry[KEY] = {NETTING_ENTRY};
+    struct p2l_cursor cursor;
+    struct p2l_span key, value;
+    memcpy(prefix + 1, market, 16);
+    p2l_store64(entry + 1 + CYCLE_ID, row->entry.height);
+    memcpy(entry + 1 + CYCLE_ID + 8, row->id, 32);
+    p2l_cursor_open(&cursor, state, NETTING, prefix, sizeof prefix, NULL);
+    for (int number = 0; p2l_cursor_next(&cursor, &key, &value); number++) {
+        struct p2l_reader reader = p2l_reader_over(value);
+        uint64_t skipped, opened_ms;
+        if (!p2l_read_array(&reader, &skipped) || !p2l_read_uint(&reader, &skipped) || !p2l_read_uint(&reader, &opened_ms))
+            return -1;
+        if (opened_ms > row->final.time_ms)
+            break;
+        memcpy(entry + 1, key.data + 1, CYCLE_ID);
+        if (number == RETIRED_MAX_CYCLES || p2l_state_get(state, NETTING, entry, &value))
+            return 1;
+    }
+    return 0;
+}
+
+static int add_leaf(struct p2l_sweep *sweep, unsigned table, struct p2l_span key, struct p2l_span value)
+{
+    const size_t length = 1 + key.size + value.size, size = sweep->size + sizeof length + length;
+    uint8_t *out;
+    if (size > sweep->capacity) {
+        void *memory = p2l_reallocate(sweep->leaves, 2 * size + 4096);
+        if (memory == NULL)
+            return 0;
+        sweep->leaves = memory;
+        sweep->capacity = 2 * size + 4096;
+    }
+    out = sweep->leaves + sweep->size;
+    memcpy(out, &length, sizeof length);
+    out[sizeof length] = (uint8_t)table;
+    memcpy(out + sizeof length + 1, key.data, key.size);
+    memcpy(out + sizeof length + 1 + key.size, value.data, value.size);
+    sweep->size = size;
+    return 1;
+}
+
+/* Retires the rows of a table whose keys begin with an identifier. */
+static void retire_rows(struct p2l_state *state, struct p2l_sweep *sweep, unsigned table, const uint8_t id[32])
+{
+    struct p2l_cursor cursor;
+    struct p2l_span key, value;
+    uint64_t count = 0;
+    p2l_cursor_open(&cursor, state, table, id, 32, NULL);
+    while (sweep->status == P2L_OK && p2l_cursor_next(&cursor, &key, &value))
+        if (!add_leaf(sweep, table, key, value))
+            sweep->status = P2L_NO_MEMORY;
+    if (sweep->status == P2L_OK)
+        sweep->status = p2l_state_delete_prefix(state, table, id, 32, &count);
+    sweep->cost += RETIRED_ROW_COST * count;
+}
+
+static void retire_half(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t id[32], uint64_t trade_day)
+{
+    const uint64_t today = sweep->time_ms / DAY_MS, day = today > trade_day ? today : trade_day;
+    uint8_t entry[ENTRY];
+    retire_rows(state, sweep, INSTRUCTIONS, id);
+    retire_rows(state, sweep, LEGS, id);
+    retire_rows(state, sweep, AFFIRMATIONS, id);
+    memcpy(entry, id, ID);
+    p2l_store32(entry + ID, day < UINT32_MAX ? (uint32_t)day : UINT32_MAX);
+    if (sweep->status == P2L_OK)
+        sweep->status = p2l_packed_add(state, &IDS, entry);
+    sweep->cost += RETIRED_ROW_COST;
+}
+
+/* The second half of a pair loses its legs if they repeat the principal's. */
+static enum verdict visit_follower(struct p2l_state *state, struct p2l_sweep *sweep, const struct p2l_instruction *row)
+{
+    struct p2l_instruction principal;
+    struct p2l_span value;
+    uint8_t first_leg[36] = {0};
+    memcpy(first_leg, row->id, 32);
+    if (row->leg_count > P2L_LEGS_MAX || !p2l_state_get(state, LEGS, first_leg, &value))
+        return KEPT;
+    if (!p2l_instruction_read(state, row->pair, &principal))
+        return FOR_PYTHON;
+    if (memcmp(row->legs_digest, principal.legs_digest, 32) != 0)
+        return KEPT;
+    retire_rows(state, sweep, LEGS, row->id);
+    return CHANGED;
+}
+
+static enum verdict keep_until(struct p2l_sweep *sweep, uint64_t finished_ms)
+{
+    if (finished_ms < sweep->earliest_ms)
+        sweep->earliest_ms = finished_ms;
+    return KEPT;
+}
+
+static enum verdict visit_instruction(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t id[32])
+{
+    struct p2l_instruction row;
+    const uint8_t *value;
+    uint8_t market[16] = {0};
+    int is_listed;
+    if (!p2l_instruction_read(state, id, &row) || row.calendar.size > sizeof market)
+        return FOR_PYTHON;
+    if (!row.is_principal)
+        return visit_follower(state, sweep, &row);
+    if (row.processing <= ACCEPTED && row.settlement != SETTLED)
+        return KEPT;
+    if (row.final.time_ms > sweep->before_ms)
+        return keep_until(sweep, row.final.time_ms);
+    memcpy(market, row.calendar.data, row.calendar.size);
+    if (row.final.time_ms == 0 || row.leg_count > P2L_LEGS_MAX || has_rows(state, FAILS, FAILS_PIECES, id, 32) ||
+        has_rows(state, SHARED, RETIRED_PIECE_OF, id, 32) || has_rows(state, FAILS, FAILS_PENALTY, id, 32) ||
+        has_rows(state, CORPORATE_ACTIONS, ACTIONS_MARKET_CLAIM, id, 32) ||
+        has_rows(state, CORPORATE_ACTIONS, ACTIONS_LATE_LEG, id, 32) || is_guaranteed(state, market, id) ||
+        (is_listed = is_in_cycle(state, market, &row)) < 0)
+        return FOR_PYTHON;
+    if (is_listed) {
+        sweep->cost += RETIRED_ROW_COST;
+        return row.final.time_ms > 1 && sweep->before_ms - row.final.time_ms < DAY_MS ? keep_until(sweep, row.final.time_ms)
+                                                                                      : KEPT;
+    }
+    if (p2l_packed_find(state, &IDS, id, &value) < 0 || (row.has_pair && p2l_packed_find(state, &IDS, row.pair, &value) < 0))
+        return FOR_PYTHON;
+    retire_half(state, sweep, id, row.trade_day);
+    if (row.has_pair)
+        retire_half(state, sweep, row.pair, row.trade_day);
+    return CHANGED;
+}
+
+/* A pass -------------------------------------------------------------------------------------------------------- */
+
+static int has_tables(const struct p2l_state *state)
+{
+    return p2l_state_width(state, INSTRUCTIONS) == 32 && p2l_state_width(state, LEGS) == 36 &&
+           p2l_state_width(state, AFFIRMATIONS) == 64 && p2l_state_width(state, SHARED) == KEY &&
+           p2l_state_width(state, FAILS) == KEY && p2l_state_width(state, NETTING) == KEY &&
+           p2l_state_width(state, CORPORATE_ACTIONS) == KEY;
+}
+
+int p2l_sweep_rows(struct p2l_state *state, unsigned table, struct p2l_sweep *sweep)
+{
+    struct p2l_cursor cursor;
+    struct p2l_span found, row;
+    uint8_t key[KEY];
+    enum verdict verdict = CHANGED;
+    if ((table != INSTRUCTIONS && table != SHARED) || !has_tables(state))
+        return P2L_OK;
+    while (sweep->status == P2L_OK && sweep->cost < sweep->budget) {
+        if (verdict == CHANGED) /* A cursor does not survive a write. */
+            p2l_cursor_open(&cursor, state, table, IDS_PREFIX, table == SHARED, sweep->after_size ? sweep->after : NULL);
+        if (!p2l_cursor_next(&cursor, &found, &row))
+            break;
+        memcpy(key, found.data, found.size);
+        verdict = table == SHARED ? visit_page(state, sweep, key, row) : visit_instruction(state, sweep, key);
+        if (verdict == FOR_PYTHON)
+            break;
+        sweep->cost++;
+        if (verdict == KEPT)
+            memcpy(sweep->after, key, sweep->after_size = found.size);
+    }
+    return sweep->status;
+}
