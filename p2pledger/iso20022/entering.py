@@ -43,6 +43,7 @@ __all__ = ["Gateway", "Processed", "find_instruction", "instruction_id", "parts_
 _CALENDAR_TABLES: Final = (Table.REGISTERS, Table.CALENDARS)
 _CODES: Final[Mapping[int, str]] = {
     Reason.BAD_VALUE_DATE: "DDAT",
+    Reason.BEFORE_WINDOW: "DTRD",
     Reason.LATE: "LATE",
     Reason.UNKNOWN_ACCOUNT: "SAFE",
     Reason.UNAUTHORISED: "SAFE",

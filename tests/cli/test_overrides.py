@@ -78,6 +78,21 @@ def test_founders_are_told_which_parameters_need_a_vote():
         Founding.make({"name": "bonds", "time_ms": 0}, {"block_work": 500_000}, ())
 
 
+def test_a_draft_recommends_retention_and_states_it_only_if_it_is_set(p2pledger: Command, tmp_path: Path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert (
+        p2pledger(
+            *["node", "init", "Alpha", "-d", "alpha", "--address", "127.0.0.1:17400", "--role", "depository"]
+        ).code
+        == 0
+    )
+    for name, days in (("off.toml", 0), ("on.toml", 2)):
+        done = p2pledger("genesis", "draft", name, "alpha/card.toml", "--name", "a", "--set", f"retention_days={days}")
+        assert ("recommended: set retention_days" in done.talk) is not bool(days)
+        assert ("retention_days" in Path(name).read_text(encoding="utf-8")) is bool(days)
+        assert Founding.load(Path(name)).genesis.parameters.retention_days == days
+
+
 def test_trades_that_are_signed_ahead_outlast_a_long_run():
     fast = {"block_interval_ms": 2}
     for parameters in (

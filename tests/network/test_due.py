@@ -11,13 +11,16 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market import agenda
 from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.queries import check_conservation, holding_of
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Holding
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.offers import PlaceOffer, WithdrawOffer
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS
 from tests.network.small_network import ACCOUNTS, CASH, SHARE, SmallNetwork, chain_genesis, genesis_of
 
 RESTING = ["simplex", "poa"]
@@ -56,6 +59,20 @@ def times(network: SmallNetwork, number: int = 0) -> dict[int, int]:
         assert data is not None
         found[height] = Block.decode(data).header.time_ms
     return found
+
+
+@pytest.mark.parametrize("engine", RESTING)
+def test_a_network_at_rest_wakes_for_the_sweep_and_certifies_its_result(engine: str) -> None:
+    genesis = genesis_of() if engine == "simplex" else chain_genesis(engine)
+    parameters = replace(genesis.parameters, retention_days=1)
+    network = SmallNetwork(replace(genesis, parameters=parameters, rules=NEWEST_RULES).check())
+    network.run(3_000)
+    heights, node = network.heights(), network.peers[0].node
+    assert min(heights) >= 1
+    assert node.head.entry.block.height >= 2
+    assert next_work_ms(node.final_version) == node.next_timer_ms == (network.now_ms // DAY_MS + 1) * DAY_MS
+    network.run(REST_MS)
+    assert network.heights() == heights
 
 
 @pytest.mark.parametrize("engine", RESTING)

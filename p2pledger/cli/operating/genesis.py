@@ -48,6 +48,8 @@ def draft(
     founding = Founding.make(head, parameters, members)
     write_new(file, founding.text.encode())
     _show(founding, file, as_json)
+    if not founding.parameters.retention_days:
+        say("recommended: set retention_days, or every finished record stays in memory (docs/market/retention.md)")
     say(f"next: send {file} to all founders; each runs 'p2pledger genesis sign'")
 
 

@@ -42,7 +42,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
 
 BUDGET: Final = 8_192
-"""The cost of one block's sweep, in units of about a microsecond. The last row may exceed it."""
+"""The cost of one block's sweep, in units of one row that the core reads. The last row may exceed it."""
 _FAULT_COST: Final = BUDGET // 16
 _MIN_INTERVAL_MS: Final = 3_600_000
 _MAX_CALENDARS: Final = 256
