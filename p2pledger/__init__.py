@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from p2pledger.cluster.connecting import connect
     from p2pledger.cluster.keyfiles import KeyFile
     from p2pledger.cluster.local import Cluster
+    from p2pledger.ledger.record_proof import check_record
     from p2pledger.light.client import LightClient
     from p2pledger.primitives.chain.genesis import Genesis
     from p2pledger.primitives.chain.transactions import (
@@ -72,6 +73,7 @@ __all__ = [
     "Transfer",
     "__version__",
     "asset_id",
+    "check_record",
     "connect",
     "core",
     "delivery_versus_payment",
@@ -108,6 +110,7 @@ _HOMES = {
     "Transaction": _TRANSACTIONS,
     "Transfer": _TRANSACTIONS,
     "asset_id": "p2pledger.primitives.names",
+    "check_record": "p2pledger.ledger.record_proof",
     "connect": "p2pledger.cluster.connecting",
     "core": "p2pledger.core",
     "delivery_versus_payment": _TRANSACTIONS,

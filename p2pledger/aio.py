@@ -119,6 +119,7 @@ class Ledger(_Awaited[api.Ledger]):
     sign_posted = _awaits(api.Ledger.sign_posted)
     decline = _awaits(api.Ledger.decline)
     recovery = _awaits(api.Ledger.recovery)
+    record_proof = _awaits(api.Ledger.record_proof)
     holdings = _awaits(api.Ledger.holdings)
     names = _awaits(api.Ledger.names)
 

@@ -142,6 +142,7 @@ class Ledger(Blocking[api.Ledger]):
     sign_posted = _waits(api.Ledger.sign_posted)
     decline = _waits(api.Ledger.decline)
     recovery = _waits(api.Ledger.recovery)
+    record_proof = _waits(api.Ledger.record_proof)
     holdings = _waits(api.Ledger.holdings)
     names = _waits(api.Ledger.names)
 

@@ -31,15 +31,20 @@ Where finality takes its time, ``follow`` tells what is known before:
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
+from typing import TypeVar
 
+from p2pledger.api.arguments import checked
 from p2pledger.api.connection import ConnectionLost, NodeRefused, Place, RequestFailed, TimedOut
 from p2pledger.api.deliveries import Deliveries, NotFinalInTime
 from p2pledger.api.index import Earlier, earlier
 from p2pledger.api.outcomes import News, Outcome, Refused
 from p2pledger.api.queries import Viewed
+from p2pledger.api.retired import fetch_record_proof, retired_view, settled_at
 from p2pledger.api.submissions import MAX_SUBMITTED, Progressions, Settlements, Submission
 from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.chain.messages import ProgressStatus
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.responses.history import UNKNOWN_RECORDS
 from p2pledger.primitives.responses.queries import (
     AssetLine,
     AssetsAnswer,
@@ -61,6 +66,7 @@ from p2pledger.primitives.responses.queries import (
     SupplyAnswer,
     SupplyLine,
 )
+from p2pledger.primitives.responses.views import Settled
 
 __all__ = [
     "MAX_SUBMITTED",
@@ -101,6 +107,8 @@ __all__ = [
     "Viewed",
 ]
 
+_T = TypeVar("_T")
+
 
 class Client(Deliveries):
     """A session with a node. Any number of tasks of one Trio run may use it at the same time."""
@@ -112,3 +120,32 @@ class Client(Deliveries):
         RequestFailed ``no_index`` where no node keeps the past.
         """
         return earlier(self, at)
+
+    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+        """Return the response of a view. A record that has retired comes from an index, at its last height.
+
+        Without an index, raises RequestFailed ``retired`` if the node knows that the record has retired.
+        """
+        try:
+            return await super().view(kind, name, *arguments)
+        except RequestFailed as error:
+            if error.code not in UNKNOWN_RECORDS:
+                raise
+            refusal = error
+        return await retired_view(self, refusal, kind, name, arguments)
+
+    @checked
+    async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:
+        """Return a page of up to 1,000 movements by instructions, escrows, payments and crossings in a block.
+
+        If some of them may have retired an index answers. Without one, raises RequestFailed ``retired``.
+        """
+        return await settled_at(self, await super().settled(height, skip=skip), skip)
+
+    @checked
+    async def record_proof(self, identifier: bytes) -> bytes:
+        """Return the file that proves a retired record of any kind. ``p2pledger.check_record`` verifies it.
+
+        Raises RequestFailed ``unknown_record``, ``not_entitled``, ``no_index``, ``index_behind`` or ``wrong_engine``.
+        """
+        return await fetch_record_proof(self, identifier)

@@ -20,7 +20,14 @@ from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.responses.history import EventsAnswer, IndexStatus, Moment, OutcomesAnswer, Position
+from p2pledger.primitives.responses.history import (
+    EventsAnswer,
+    IndexStatus,
+    Moment,
+    OutcomesAnswer,
+    Position,
+    RetiredPart,
+)
 from p2pledger.primitives.text.typed_times import read_day, read_time
 
 __all__ = ["Earlier", "Index", "earlier", "index_of", "read_moment"]
@@ -59,6 +66,10 @@ class Index(Questions):
         place = position.height, position.block, position.skip
         return await self._reply(EventsAnswer, "events", account, asset, *place, limit, wait_ms)
 
+    async def retired_part(self, identifier: bytes, number: int = 0) -> RetiredPart:
+        """Return a part of the proof of a retired record, counted from 0. ``Client.record_proof`` joins them."""
+        return await self._reply(RetiredPart, "retired", identifier, number)
+
     async def moment(self, at: str | int, *, register: bytes = b"") -> Moment:
         """The block that answers for a height, a time with its offset from UTC, or a day, which means its end.
 
@@ -84,8 +95,11 @@ class Earlier(Index):
         return await super().query(kind, *arguments)
 
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
-        """As of ``Questions``, with the time of the block."""
-        return replace(await super().view(kind, name, *arguments), time_ms=self.of.time_ms)
+        """As of ``Questions``, with the time of the block. A retired record comes from the last state that had it."""
+        found = await super().view(kind, name, *arguments)
+        return replace(
+            found, time_ms=(self.of if found.height == self.of.height else await self.moment(found.height)).time_ms
+        )
 
 
 def read_moment(at: str) -> tuple[str, int]:
@@ -105,7 +119,7 @@ def read_moment(at: str) -> tuple[str, int]:
 @asynccontextmanager
 async def earlier(client: Connection, at: str | int, *, register: bytes = b"") -> AsyncIterator[Earlier]:
     """Questions about the state at a height, time or day, as ``Index.moment`` reads it. Errors as of ``index_of``."""
-    asking = await _opened(client, Earlier)
+    asking = await open_index(client, Earlier)
     try:
         asking.of = await asking.moment(at, register=register)
         yield asking
@@ -119,10 +133,11 @@ async def index_of(client: Connection, *, patience_s: float = 0.0) -> Index:
     Waits while an index is starting. A node that does not answer may have one, too: it is waited for ``patience_s``.
     RequestFailed ``no_index`` where no node has one; CannotConnect where none answers.
     """
-    return await _opened(client, Index, patience_s)
+    return await open_index(client, Index, patience_s)
 
 
-async def _opened(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
+async def open_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
+    """Like ``index_of``, for a session of this class."""
     until = trio.current_time() + patience_s
     while True:
         refusal: Exception = CannotConnect("no node is running")

@@ -29,7 +29,7 @@ from p2pledger.api.drafts import Draft
 from p2pledger.api.events import Events
 from p2pledger.api.market import Market
 from p2pledger.api.posted import PostedDraft, PostedDrafts
-from p2pledger.api.references import INSTRUCTION, instruction_meant
+from p2pledger.api.references import INSTRUCTION, instruction_meant, record_named
 from p2pledger.api.signing import keys_for
 from p2pledger.api.zones import with_offsets
 from p2pledger.primitives.chain.transactions import Operation
@@ -269,6 +269,17 @@ class Ledger:
                 names = await self.names(fresh=True)
             free = {line.asset: Decimal(line.free).scaleb(-names.decimals[line.asset]) for line in found}
             return Holdings({asset_text(asset): amount for asset, amount in free.items()})
+
+        return await self._answered(ask)
+
+    async def record_proof(self, name: str | bytes) -> bytes:
+        """Return the file that proves a retired record. ``p2pledger.check_record`` verifies it and returns its rows.
+
+        ``name`` is the identifier of a record of any kind, or an instruction's reference. It needs an index.
+        """
+
+        async def ask() -> bytes:
+            return await self.client.record_proof(await record_named(self.client, await self.names(), name))
 
         return await self._answered(ask)
 

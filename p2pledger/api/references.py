@@ -38,6 +38,8 @@ async def instruction_named(
     those are meant that one would ``rather`` have, and of these the one that is still open. InvalidInput where it is
     none, or cannot be said.
     """
+    from p2pledger.api.retired import retired_instructions
+
     if re.fullmatch(r"[0-9a-fA-F]{64}", text):
         return bytes.fromhex(text)
     lines = []
@@ -49,6 +51,8 @@ async def instruction_named(
         behind = (least - 1).to_bytes(32, "big") if least else b""
         begin = (await client.instructions(after=behind, limit=2)).statement.lines
         lines += [line for line in begin if line.id.hex().startswith(text.lower()) and line not in lines]
+    retired = [] if lines or len(text.encode()) > 63 else await retired_instructions(client, text, party, by)
+    lines += retired or ()
     for is_meant in (rather, _is_open):
         lines = list(filter(is_meant, lines)) or lines
     if len(lines) == 1:
@@ -57,7 +61,8 @@ async def instruction_named(
         near = await _nearest(client, text, party, by)
         raise InvalidInput(
             f"there is no instruction {text or repr(text)}",
-            why="none has this reference, or an identifier that begins so",
+            why="none has this reference, or an identifier that begins so"
+            + ("" if retired is not None else ". It may have retired: only a node with an index can say"),
             hint=f"{near} 'p2pledger instruction list' shows references and identifiers".lstrip(),
             code="unknown_instruction",
         )
@@ -99,3 +104,21 @@ async def instruction_meant(client: Questions, names: Names, operation: str, fie
     return await instruction_named(
         client, names, fields[INSTRUCTION], party=acting, rather=lambda line: (line.by == acting) != affirms
     )
+
+
+async def record_named(client: Questions, names: Names, name: str | bytes, *, by: bytes = b"") -> bytes:
+    """Return the identifier of a record: as given, or that of an instruction. Either side stands for a matched pair."""
+    from p2pledger.api.retired import retired_instructions
+
+    if isinstance(name, bytes):
+        return name
+    if re.fullmatch(r"([0-9a-fA-F]{2}){32,80}", name):
+        return bytes.fromhex(name)
+    lines = await retired_instructions(client, name, b"", by) if len(name.encode()) <= 63 else None
+    if (
+        lines
+        and len(lines) <= 2
+        and lines[-1].id in (lines[0].id, (await client.instruction(lines[0].id)).statement.pair)
+    ):
+        return lines[0].id
+    return await instruction_named(client, names, name, by=by)

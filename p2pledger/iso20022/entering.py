@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
+from functools import partial
 from hashlib import sha256
 from typing import Final
 
@@ -45,6 +46,7 @@ _CODES: Final[Mapping[int, str]] = {
     Reason.BAD_VALUE_DATE: "DDAT",
     Reason.BEFORE_WINDOW: "DTRD",
     Reason.LATE: "LATE",
+    Reason.BEFORE_WINDOW: "DTRD",
     Reason.UNKNOWN_ACCOUNT: "SAFE",
     Reason.UNAUTHORISED: "SAFE",
     Reason.SELF_TRADE: "ICAG",
@@ -62,7 +64,7 @@ def instruction_id(account: bytes, tx_id: str) -> bytes:
 
 
 async def find_instruction(client: Questions, identifier: bytes) -> InstructionStatement | None:
-    """None where the ledger has no such instruction."""
+    """None if the ledger has no such instruction. RequestFailed ``retired`` if it has retired and no index answers."""
     try:
         return (await client.instruction(identifier)).statement
     except RequestFailed as error:
@@ -110,7 +112,7 @@ class Gateway:
     async def process(self, number: int) -> Processed:
         """Enters a message of the inbox, or notes why not. If the network fails, the error passes and it stays open."""
         message, tx_id, account = self.inbox.get(number), "", b""
-        if message.instruction and await find_instruction(self.client, message.instruction):
+        if message.instruction and await self._has_entered(message.instruction):
             return Processed("duplicate", message)
         try:
             document = read_document(self.inbox.body(number))
@@ -138,7 +140,7 @@ class Gateway:
         if request.on_hold:
             operations.append(SetHold(instruct.id, instruct.by, True))
         payer, keypairs = await self._signers(operations, message.sender)
-        if await self._is_there(request, instruct):
+        if await self._has_entered(instruct.id, ask_index=False) and await self._is_there(request, instruct):
             return False
         # From here on an earlier rejection is no longer true, whether or not the outcome is heard.
         self.inbox.mark_sent(message.number, request.tx_id)
@@ -160,17 +162,37 @@ class Gateway:
             what = f"{sender or 'this directory'} cannot sign for the account"
             raise Rejected(what, why=error.what, code="SAFE") from None
 
+    async def _has_entered(self, identifier: bytes, *, ask_index: bool = True) -> bool:
+        """Whether an instruction is in the state or has retired. The node alone knows that for the duplicate window."""
+        view = self.client.view if ask_index else partial(Questions.view, self.client)
+        try:
+            await view(InstructionStatement, "instruction", identifier)
+        except RequestFailed as error:
+            if error.code not in ("unknown_instruction", "retired"):
+                raise
+            return error.code == "retired"
+        return True
+
     async def _is_there(self, request: Request, instruct: Instruct) -> bool:
         """Whether the ledger has this instruction. Rejected where it has another under this TxId."""
-        found = await find_instruction(self.client, instruct.id)
+        origin = self.inbox.origin_of(instruct.id)
+        first = request if origin is None else read_request(read_document(self.inbox.body(origin.number)))
+        try:
+            found = await find_instruction(self.client, instruct.id)
+        except RequestFailed as error:
+            if error.code != "retired":
+                raise
+            if origin is not None and first == request:
+                return True
+            what = f"TxId {request.tx_id} was used for instruction {instruct.id.hex()[:16]}, which has retired"
+            raise Rejected(what, hint="Give a new instruction a new TxId", code="REFE") from None
         if found is None:
             return False
         # Parts that have settled were cut off its legs.
         amounts: Counter[tuple[bytes, bytes, bytes]] = Counter()
         for piece in (found, *await parts_of(self.client, found)):
             amounts.update({(leg.giver, leg.taker, leg.asset): leg.amount for leg in piece.legs})
-        line, origin = found.line, self.inbox.origin_of(instruct.id)
-        first = request if origin is None else read_request(read_document(self.inbox.body(origin.number)))
+        line = found.line
         if origin is not None and first == request:
             return True
         if (

@@ -9,22 +9,25 @@ of:
     orders of authority and escrows     transaction that changed it
     that concern it
 
-Rows of REPLAY are not kept: the outcome of each transaction says what they say.
+Retirement is no event: nothing happens to a record that leaves the state. Rows of REPLAY are not kept, since the
+outcomes of the transactions say the same. ``marks.py`` has the keys by which records are found.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Final
 
 from p2pledger import core
+from p2pledger.ledger import marks
 from p2pledger.ledger.books import Books, Written
 from p2pledger.ledger.market.catalogue import FEATURES
-from p2pledger.ledger.market.feature import NotApplicable
+from p2pledger.ledger.market.feature import NotApplicable, StatusEvents
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.report import ChangedRow, changed_rows, movement_of, told
+from p2pledger.ledger.report import movement_of, told
 from p2pledger.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.ledger.transition import Outcome
 from p2pledger.primitives.chain.blocks import Block
@@ -39,6 +42,9 @@ _MOVEMENT: Final = 0
 _DEALING: Final = 1
 _FREE: Final = int(Bucket.FREE)
 _OWNER: Final = Cause.OWNER.value
+_PAGE: Final = 10_000
+_Change = tuple[bytes, bytes | None, bytes | None]
+"""A key, and its row before and after a block."""
 _STATUS_EVENTS: Final = {
     each.row.table: each
     for feature in FEATURES
@@ -48,9 +54,12 @@ _STATUS_EVENTS: Final = {
 
 
 def first_history(block: Block, state: core.Version) -> History:
-    """What the genesis brought into being: rows, and nothing that happened."""
-    rows = [(int(row.table), row.key, row.after) for row in changed_rows(core.empty_state(KEY_WIDTHS), state)]
-    return History(block.height, block.id, block.header.time_ms, b"", b"", {}, {}, rows)
+    """Return the rows of the state with which an index begins. It has no events."""
+    changes = _changes(core.empty_state(KEY_WIDTHS), state)
+    named = ((key, InstructionRow.decode(row or b"")) for key, _, row in changes.get(Table.INSTRUCTIONS, ()))
+    found = sorted(mark for key, row in named for mark in _reference_marks(key, row.reference))
+    header, rows, tables = block.header, _rows(changes), _tables(changes, state)
+    return History(block.height, block.id, header.time_ms, b"", b"", {}, {}, rows, header.encode(), tables, found)
 
 
 def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]) -> History:
@@ -58,6 +67,8 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
     entries: defaultdict[bytes, list[Value]] = defaultdict(list)
     entry: tuple[Value, ...]
     writers: dict[tuple[int, bytes], int] = {}
+    causes: set[tuple[bytes, int]] = set()
+    """The identifiers that each transaction wrote or moved units for."""
     for index, item in told(outcome, batches):
         number = 0 if index is None else index + 1
         if isinstance(item, core.PlainMovement):
@@ -74,25 +85,71 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
                 entries[target].append(entry)
         elif isinstance(item, Movement):
             _put(entries, number, item)
+            causes.add((item.source_spot.reference or item.target_spot.reference, number))
         elif isinstance(item, Written):
             writers[item.table, item.key] = number
-    rows: list[RowVersion] = []
+            causes.add((item.key, number))
+    header, after, retired = block.header, outcome.version, marks.retired_places(outcome)
+    changes, states, gone = _changes(before, after), (after, before), set(retired)
+    own = {key[:32] for table in marks.OF_INSTRUCTIONS for key, _, _ in changes.get(table, ())}
+    causes = {cause for cause in causes if cause[0] in own}
+    found = {(key[:8], number) for key, number in causes}
+    found.update((key[:8], marks.OWN_ROWS) for key in own.difference([key for key, _ in causes]))
+    found.update(marks.record_marks(retired), marks.transaction_marks(outcome, batches, states))
     changed: set[bytes] = set()
-    books = Books(before), Books(outcome.version)
-    for row in changed_rows(before, outcome.version, without=(Table.REPLAY,)):
-        rows.append((int(row.table), row.key, row.after))
-        if row.table in _STATUS_EVENTS:
-            said, concerned = _dealing(row, *books)
-            entry = (writers.get((row.table, row.key), 0), _DEALING, *said)
+    books = Books(before), Books(after)
+    for table, rows in changes.items():
+        found.update(marks.row_marks(table, rows, states))
+        for change in rows if table in _STATUS_EVENTS else ():
+            key, old, new = change
+            if new is None and (table, key) in gone:
+                if table == Table.INSTRUCTIONS:
+                    found.update(_reference_marks(key, InstructionRow.decode(old or b"").reference))
+                continue
+            reference, statuses, concerned = _dealing(_STATUS_EVENTS[Table(table)], change, *books)
+            if old is None:
+                found.update(_reference_marks(key, reference))
+            entry = (writers.get((table, key), 0), _DEALING, table, key, reference, *statuses)
             changed |= concerned
             for account in concerned:
                 entries[account].append(entry)
     for account in changed:
         entries[account].sort(key=itemgetter(0))
-    header = block.header
     return History(
-        header.height, block.id, header.time_ms, outcome.ids, outcome.codes, outcome.rules, dict(entries), rows
+        *(header.height, block.id, header.time_ms, outcome.ids, outcome.codes, outcome.rules, dict(entries)),
+        rows=_rows(changes),
+        header=header.encode(),
+        tables=_tables(changes, after),
+        marks=sorted(found),
+        retirement=marks.encode_retirement(after, retired) if retired else b"",
     )
+
+
+def _changes(before: core.Version, after: core.Version) -> dict[int, list[_Change]]:
+    """Return the rows that the index keeps, by changed table and in key order."""
+    changes: dict[int, list[_Change]] = {}
+    for table in after.changed_tables(before):
+        rows = changes[table] = []
+        while table != Table.REPLAY and (page := after.changes(before, table, rows[-1][0] if rows else None, _PAGE)):
+            rows += page
+            if len(page) < _PAGE:
+                break
+        if table == Table.SHARED:
+            changes[table] = [row for row in rows if row[0][0] not in marks.UNKEPT_KINDS]
+    return changes
+
+
+def _rows(changes: dict[int, list[_Change]]) -> list[RowVersion]:
+    return [(table, key, row) for table, rows in changes.items() for key, _, row in rows]
+
+
+def _tables(changes: dict[int, list[_Change]], state: core.Version) -> list[tuple[int, bytes, int]]:
+    return [(table, state.table_root(table), state.count(table)) for table in changes]
+
+
+def _reference_marks(key: bytes, reference: str) -> Iterator[marks.Mark]:
+    if reference:
+        yield marks.reference_mark(reference), int.from_bytes(key[:3], "big")
 
 
 def _put(entries: defaultdict[bytes, list[Value]], number: int, moved: Movement) -> None:
@@ -107,15 +164,14 @@ def _put(entries: defaultdict[bytes, list[Value]], number: int, moved: Movement)
         entries[account].append(entry)
 
 
-def _dealing(row: ChangedRow, before: Books, after: Books) -> tuple[tuple[Value, ...], set[bytes]]:
-    """The fields of a ``DealingEntry``, and whom it concerns."""
-    events = _STATUS_EVENTS[row.table]
+def _dealing(events: StatusEvents, change: _Change, before: Books, after: Books) -> tuple[str, list[str], set[bytes]]:
+    """Return the reference of a changed row, its status before and after the block, and the accounts concerned."""
     concerned: set[bytes] = set()
     statuses, reference = [], ""
-    for data, books in ((row.before, before), (row.after, after)):
+    for data, books in ((change[1], before), (change[2], after)):
         decoded = None if data is None else events.row.decode(data)
         statuses.append("" if decoded is None else events.status(decoded))
         if decoded is not None:
             reference = getattr(decoded, "reference", "")
-            concerned.update(events.accounts(books, row.key, decoded))
-    return (int(row.table), row.key, reference, *statuses), concerned - {b""}
+            concerned.update(events.accounts(books, change[0], decoded))
+    return reference, statuses, concerned - {b""}

@@ -74,7 +74,7 @@ _CEILINGS: Final = {
     "max_sessions": (16, 1_024),
     "workers": (1, 64),
 }
-_STORAGE: Final = ("from_snapshot", "max_snapshot_mib", "keep_blocks")
+_STORAGE: Final = ("from_snapshot", "max_snapshot_mib", "keep_blocks", "index_keep_days")
 _OPTIONAL: Final = (*_STORAGE, "address", "region", "read_only", "metrics", *_CEILINGS)
 """Settings that are written only where they are not the default, since an earlier release does not know them."""
 _LOG_LEVELS: Final = ("debug", "info", "warning", "error")
@@ -140,6 +140,8 @@ class ServerConfig:
     """Ceiling for sessions with nodes and clients together: 16 to 1,024."""
     workers: int = 2
     """Ceiling for threads that check batches, execute blocks and answer views: 1 to 64."""
+    index_keep_days: int = 0
+    """The index keeps the history of at least so many days and prunes older history; 0 keeps all."""
 
     def check(self) -> ServerConfig:
         """BadConfiguration, naming the setting."""
@@ -160,6 +162,8 @@ class ServerConfig:
                 raise BadConfiguration(f"peer key {peer.key!r} is not 32 bytes in hexadecimal")
         if self.snapshot_every < 1:
             raise BadConfiguration(f"snapshot_every must be at least 1, not {self.snapshot_every}")
+        if self.index_keep_days < 0:
+            raise BadConfiguration(f"index_keep_days must be 0 (keep all) or more, not {self.index_keep_days}")
         if self.keep_blocks < 0:
             raise BadConfiguration(f"keep_blocks must be 0 (keep all) or more, not {self.keep_blocks}")
         if self.max_snapshot_mib < 1:

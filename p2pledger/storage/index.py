@@ -1,19 +1,27 @@
-"""The index of a node: what happened to each account, every row as each block left it, and where each transaction is.
+"""The index of a node: each account's events, every row as each block left it, and the place of each transaction.
 
     blocks      height -> block, time, and the outcome of its transactions
-    entries     account, height -> what happened to the account in this block
-    rows        table, key, height -> the row after this block, where the block changed it
-    places      where to find a transaction by its identifier
-    runs        how these are put together
+    headers     height -> header, and the evidence for the records that the block retired
+    entries     account, height -> the account's events in this block
+    rows        segment, key, height -> the row after this block, if the block changed it
+    segments    the table and the heights that each segment covers
+    places      where to find a transaction by its identifier, or a record by its mark
+    runs        how the places are grouped
+    gathered    marks that are in no run yet
 
-All of it follows from the block log, so nothing here has to survive: a file that is damaged (DamagedStore, ``clear``),
-of another format or of another network is thrown away, and made anew from the first block on. That is why nobody waits
-for its disk. After a power cut the file is what it was at some earlier height.
+All of it follows from the block log, so writes do not wait for the disk: after a power cut the file is what it was at
+an earlier height. A file that is damaged (DamagedStore, ``clear``), of an unknown format or of another network is
+deleted and rebuilt.
 
-What is written for a block goes to few places of the file, however many transactions the block has. Identifiers are
-spread evenly, so a row for each would cost a page for each. They are gathered instead, and every 4,096 of them become a
-*run*: 256 lists, by their first 8 bits. 16 runs are merged into one of 4,096 lists, by 12 bits, and 16 of those into
-one of 65,536 lists. So a list has some 16 transactions, and there are few runs to look into.
+**Segments** keep the cost of reading and writing independent of the age of the ledger. A segment holds the rows of one
+table at one height, and their later versions. When most of it is superseded, the current rows are copied into a new
+one, and the old one never changes again. So a scan passes a bounded number of deleted rows, a write touches a part of
+the file that is proportional to the state, and pruning deletes whole segments. The first segment of a table has the
+table's number. Format 2 has only these, so it is migrated by adding tables.
+
+**Runs** do the same for identifiers, which are spread evenly: a row for each would cost a page for each. Every 4,096 of
+them become a run of 256 lists, by their first 8 bits. 16 runs are merged into one of 4,096 lists, by 12 bits, and 16 of
+those into one of 65,536 lists. So a list has about 16 places, and there are few runs to search.
 
 One thread may write while another reads.
 """
@@ -21,22 +29,28 @@ One thread may write while another reads.
 from __future__ import annotations
 
 import sqlite3
+import zlib
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
-from itertools import pairwise
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from itertools import groupby, pairwise
 from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
 from p2pledger.primitives.codec import encode_own
-from p2pledger.primitives.responses.history import History
+from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, History
 from p2pledger.storage.index_reader import (
+    ADDED_TABLES,
     APPLICATION_ID,
-    CACHE_KIB,
     INDEX_FILE,
     INDEX_FORMAT,
     MOST_IN_BLOCK,
     PLACE_BYTES,
+    RECENT,
+    RECENT_MARK,
+    ROOTS,
     IndexReader,
     PastState,
     first_bits,
@@ -55,6 +69,19 @@ _BITS: Final = (8, 12, 16)
 """Of an identifier: they say in which list of a run it is. Runs of a million transactions, with the most bits, are not
 merged: whoever follows events would have to wait for it."""
 _CHECKPOINT_PAGES: Final = 4_000
+_WRITER_CACHE_KIB: Final = 131_072
+_FIRST_SEGMENT: Final = 256
+"""The number of the first segment that is not the first of its table."""
+_VERSIONS_PER_ROW: Final = 5
+_SPARE_VERSIONS: Final = 4_096
+"""A segment ends when it holds ``_VERSIONS_PER_ROW`` versions for each current row, and this many more."""
+_COMPRESSED_FROM: Final = 900
+"""Bytes of entries from which they are compressed: a longer row would take a page of its own."""
+_RECENT_MS: Final = 3_600_000
+"""For how long, by the time of blocks, a reader can rely on the rows of ``RECENT``."""
+_PRUNED_BLOCKS: Final = 64
+_PRUNED_ROWS: Final = 20_000
+"""The most that one step of pruning deletes."""
 _TABLES: Final = """
 CREATE TABLE meta (name TEXT PRIMARY KEY, value BLOB NOT NULL);
 CREATE TABLE blocks (
@@ -76,7 +103,7 @@ class Index(IndexReader):
 
     def __init__(self, folder: Path, network_id: bytes) -> None:
         """DirectoryInUse while another process has the folder; StorageFailed where it cannot be written."""
-        path = folder / INDEX_FILE
+        self.path = path = folder / INDEX_FILE
         self.notes: list[str] = []
         with told(path):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -111,23 +138,39 @@ class Index(IndexReader):
             for pragma in (
                 "journal_mode = WAL",
                 "synchronous = NORMAL",
-                f"cache_size = -{CACHE_KIB}",
+                f"cache_size = -{_WRITER_CACHE_KIB}",
                 f"wal_autocheckpoint = {_CHECKPOINT_PAGES}",
             ):
                 writer.execute(f"PRAGMA {pragma}")
+            self._writer = writer
+        with self._transaction():
             if not writer.execute("SELECT count(*) FROM sqlite_master").fetchone()[0]:
-                writer.execute("BEGIN")
                 for table in _TABLES.split(";"):
                     writer.execute(table)
                 writer.execute("INSERT INTO meta VALUES ('network_id', ?)", (network_id,))
                 writer.execute(f"PRAGMA application_id = {APPLICATION_ID}")
-                writer.execute(f"PRAGMA user_version = {INDEX_FORMAT}")
-                writer.execute("COMMIT")
-            self._writer = writer
-            [self._listed] = writer.execute("SELECT coalesce(max(height), 0) FROM runs").fetchone()
-            """Up to this height transactions are in runs."""
-            since = "SELECT coalesce(sum(length(ids)), 0) / 32 FROM blocks WHERE height > ?"
-            [self._gathered] = writer.execute(since, (self._listed,)).fetchone()
+            if writer.execute("PRAGMA user_version").fetchone()[0] != INDEX_FORMAT:
+                self._migrate()
+
+    def _migrate(self) -> None:
+        """Turn the tables of format 2 into those of this format. Its blocks get no headers and no marks."""
+        for table in ADDED_TABLES:
+            self._writer.execute(f"CREATE TABLE {table}")
+        self._writer.execute("CREATE INDEX entries_by_height ON entries (height)")
+        self._writer.execute("INSERT INTO segments SELECT tbl, tbl, -1, count(*) FROM rows GROUP BY tbl")
+        self._writer.execute(f"PRAGMA user_version = {INDEX_FORMAT}")
+
+    @contextmanager
+    def _transaction(self) -> Iterator[None]:
+        with told(self.path):
+            self._writer.execute("BEGIN IMMEDIATE")
+            try:
+                yield
+                self._writer.execute("COMMIT")
+            except BaseException:
+                if self._writer.in_transaction:
+                    self._writer.execute("ROLLBACK")
+                raise
 
     @property
     def size_bytes(self) -> int:
@@ -140,50 +183,112 @@ class Index(IndexReader):
     def write(self, histories: Sequence[History]) -> None:
         """The next blocks, all or none. StorageFailed where the disk does not take them."""
         assert self.height in (-1, histories[0].height - 1), "a block is missing"
-        with told(self.path):
-            self._writer.execute("BEGIN IMMEDIATE")
-            try:
-                gathered, listed = self._write(histories)
-                self._writer.execute("COMMIT")
-            except BaseException:
-                if self._writer.in_transaction:
-                    self._writer.execute("ROLLBACK")
-                raise
-        self._gathered, self._listed = gathered, listed
+        with self._transaction():
+            self._write_entries(histories)
+            self._write_rows(histories)
+            self._write_blocks(histories)
+            self._forget_recent(histories[-1].time_ms - _RECENT_MS)
 
-    def _write(self, histories: Sequence[History]) -> tuple[int, int]:
-        """Sorted over all blocks, so that what lies together is written once: many blocks cost far less than each.
+    def _forget_recent(self, before_ms: int) -> None:
+        """Delete the segments of ``RECENT`` that had ended by a block time."""
+        needed = (
+            "SELECT max(after) FROM segments LEFT JOIN blocks ON height = after "
+            "WHERE tbl = ?1 AND coalesce(time_ms, 0) < ?2"
+        )
+        old = f"SELECT segment FROM segments WHERE tbl = ?1 AND after < ({needed})"
+        for ended in self._writer.execute(old, (RECENT, before_ms)).fetchall():
+            self._writer.execute("DELETE FROM rows WHERE tbl = ?", ended)
+            self._writer.execute("DELETE FROM segments WHERE segment = ?", ended)
 
-        How many transactions are gathered then, and up to which height they are in runs.
-        """
-        write = self._writer
+    def _write_entries(self, histories: Sequence[History]) -> None:
         entries = [
-            (account, history.height, encode_own(found))
+            (account, history.height, _packed(encode_own(found)))
             for history in histories
             for account, found in history.entries.items()
         ]
-        write.executemany("INSERT INTO entries VALUES (?, ?, ?)", sorted(entries))
-        rows = [(table, key, history.height, value) for history in histories for table, key, value in history.rows]
-        write.executemany("INSERT INTO rows VALUES (?, ?, ?, ?)", sorted(rows, key=itemgetter(0, 1, 2)))
-        gathered, listed = self._gathered, self._listed
+        self._writer.executemany("INSERT INTO entries VALUES (?, ?, ?)", sorted(entries))
+
+    def _write_rows(self, histories: Sequence[History]) -> None:
+        """Insert the versions in key order over all blocks, so that each page is written once."""
+        write = self._writer
+        newest = "SELECT tbl, max(segment), versions FROM segments GROUP BY tbl"
+        segments = {table: (segment, versions) for table, segment, versions in write.execute(newest)}
+        waiting: defaultdict[int, list[tuple[bytes, int, bytes | None]]] = defaultdict(list)
+
+        def flush(table: int) -> int:
+            segment, versions = segments.get(table, (table, 0))
+            rows = sorted(waiting.pop(table, ()), key=itemgetter(0))
+            write.executemany(f"INSERT INTO rows VALUES ({segment}, ?, ?, ?)", rows)
+            write.execute("INSERT OR IGNORE INTO segments VALUES (?, ?, -1, 0)", (segment, table))
+            write.execute("UPDATE segments SET versions = ? WHERE segment = ?", (versions + len(rows), segment))
+            return segment
+
+        recent: dict[bytes, bytes | None] = {RECENT_MARK: b""}
+        recent_count = None
         for history in histories:
-            rules = encode_own(tuple(history.rules.items()))
-            block = (history.height, history.id, history.time_ms, history.ids, history.codes, rules)
+            height = history.height
+            for table, group in groupby(history.rows, itemgetter(0)):
+                rows = [(key, height, value) for _, key, value in group]
+                if table == VIEW_INDEX_TABLE:
+                    recent.update((key, value) for key, _, value in rows if key[0] in VIEW_INDEX_KINDS)
+                    rows = [row for row in rows if row[0][0] not in VIEW_INDEX_KINDS]
+                waiting[table] += rows
+            waiting[ROOTS] += [(bytes([table]), height, root) for table, root, _ in history.tables]
+            counts = {ROOTS: ROOTS} | {table: count for table, _, count in history.tables}
+            recent_count = counts.get(VIEW_INDEX_TABLE, recent_count)
+            if history is histories[-1]:
+                waiting[RECENT] = [(key, height, value) for key, value in recent.items()]
+                counts |= {} if recent_count is None else {RECENT: recent_count}
+            for table, count in counts.items():
+                versions = segments.get(table, (table, 0))[1] + len(waiting.get(table, ()))
+                if versions > _VERSIONS_PER_ROW * count + _SPARE_VERSIONS:
+                    segments[table] = self._begin_segment(table, flush(table), height)
+        for table in sorted(waiting):
+            flush(table)
+
+    def _begin_segment(self, table: int, old: int, height: int) -> tuple[int, int]:
+        """Copy the current rows of a segment into a new one. Return its number and its size."""
+        write = self._writer
+        [segment] = write.execute("SELECT max(?, max(segment) + 1) FROM segments", (_FIRST_SEGMENT,)).fetchone()
+        current = "SELECT ?, key, max(height), value FROM rows WHERE tbl = ? GROUP BY key HAVING value IS NOT NULL"
+        copied = write.execute(f"INSERT INTO rows {current}", (segment, old)).rowcount
+        write.execute("INSERT INTO segments VALUES (?, ?, ?, ?)", (segment, table, height, copied))
+        return segment, copied
+
+    def _write_blocks(self, histories: Sequence[History]) -> None:
+        write = self._writer
+        [listed] = write.execute("SELECT coalesce(max(height), 0) FROM runs").fetchone()
+        [gathered] = write.execute(
+            "SELECT (SELECT total(length(ids)) / 32 FROM blocks WHERE height > ?) + total(length(data)) / ? "
+            "FROM gathered",
+            (listed, PLACE_BYTES),
+        ).fetchone()
+        for history in histories:
+            height, rules = history.height, encode_own(tuple(history.rules.items()))
+            block = (height, history.id, history.time_ms, history.ids, history.codes, rules)
             write.execute("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?)", block)
-            gathered += len(history.ids) // 32
-            if gathered >= _GATHERED:
-                self._add_run(listed, history.height)
-                gathered, listed = 0, history.height
-        return gathered, listed
+            if history.header:
+                header = (height, history.header, history.certificate, history.retirement)
+                write.execute("INSERT INTO headers VALUES (?, ?, ?, ?)", header)
+            if history.marks:
+                first = height * MOST_IN_BLOCK
+                places = b"".join([mark + (first + number).to_bytes(8, "big") for mark, number in history.marks])
+                write.execute("INSERT INTO gathered VALUES (?, ?)", (height, places))
+            gathered += len(history.ids) // 32 + len(history.marks)
+            if gathered >= _GATHERED or height - listed >= _GATHERED:  # Empty blocks must not pile up either.
+                self._add_run(listed, height)
+                gathered, listed = 0, height
 
     def _add_run(self, listed: int, height: int) -> None:
-        """Makes a run of the transactions that were gathered above ``listed``, and merges runs where there are many."""
+        """Make a run of the transactions and marks above the height ``listed``, and merge runs if there are many."""
         gathered = self._writer.execute("SELECT height, ids FROM blocks WHERE height > ?", (listed,))
         places = [
             ids[32 * index : 32 * index + 8] + (at * MOST_IN_BLOCK + index).to_bytes(8, "big")
             for at, ids in gathered
             for index in range(len(ids) // 32)
         ]
+        places += [data for (data,) in self._writer.execute("SELECT data FROM gathered")]
+        self._writer.execute("DELETE FROM gathered")
         self._write_run(_BITS[0], height, [b"".join(places)])
         for bits, more_bits in pairwise(_BITS):
             runs = [run for (run,) in self._writer.execute("SELECT run FROM runs WHERE bits = ?", (bits,))]
@@ -200,8 +305,7 @@ class Index(IndexReader):
 
     def _write_run(self, bits: int, height: int, parts: Iterable[bytes]) -> None:
         """``parts`` are places, each with all of some lists."""
-        new = "INSERT INTO runs (bits, height) VALUES (?, ?) RETURNING run"
-        [(run,)] = self._writer.execute(new, (bits, height)).fetchall()
+        run = self._writer.execute("INSERT INTO runs (bits, height) VALUES (?, ?)", (bits, height)).lastrowid
         for part in parts:
             places = sorted([part[at : at + PLACE_BYTES] for at in range(0, len(part), PLACE_BYTES)])
             rows, start = [], 0
@@ -213,6 +317,62 @@ class Index(IndexReader):
                 rows.append((run, number, b"".join(places[start:end])))
                 start = end
             self._writer.executemany("INSERT INTO places VALUES (?, ?, ?)", rows)
+
+    # --- pruning ------------------------------------------------------------------------------------------------------
+
+    def prune(self, base: int) -> bool:
+        """Take one bounded step towards an index that begins with the state at a height. Return whether it did any.
+
+        The blocks go first, so that readers get Pruned before anything that they need is deleted.
+        """
+        base, first = min(base, self.height), self.base
+        with self._transaction():
+            if first < base:
+                first = min(base, first + _PRUNED_BLOCKS)
+                self._writer.execute("INSERT OR IGNORE INTO meta VALUES ('pruned', x'01')")
+                for table in ("blocks", "headers", "entries"):
+                    self._writer.execute(f"DELETE FROM {table} WHERE height < ?", (first,))
+                return True
+            return self._prune_segment(first) or self._prune_run(first)
+
+    def _prune_segment(self, base: int) -> bool:
+        write = self._writer
+        [segment] = write.execute(
+            "SELECT min(segment) FROM segments JOIN "
+            "(SELECT tbl, max(after) AS needed FROM segments WHERE after <= ? GROUP BY tbl) USING (tbl) "
+            "WHERE after < needed",
+            (base,),
+        ).fetchone()
+        if segment is None:
+            return False
+        last = "SELECT key, height FROM rows WHERE tbl = ? ORDER BY key, height LIMIT 1 OFFSET ?"
+        if end := write.execute(last, (segment, _PRUNED_ROWS)).fetchone():
+            write.execute("DELETE FROM rows WHERE tbl = ? AND (key, height) < (?, ?)", (segment, *end))
+        else:
+            write.execute("DELETE FROM rows WHERE tbl = ?", (segment,))
+            write.execute("DELETE FROM segments WHERE segment = ?", (segment,))
+        return True
+
+    def _prune_run(self, base: int) -> bool:
+        """The newest run stays: its height says where the gathered transactions begin."""
+        old = "SELECT min(run) FROM runs WHERE height <= ? AND run < (SELECT max(run) FROM runs)"
+        [run] = self._writer.execute(old, (base,)).fetchone()
+        if run is None:
+            return False
+        lists = "DELETE FROM places WHERE run = ?1 AND list < (SELECT min(list) + ?2 FROM places WHERE run = ?1)"
+        if not self._writer.execute(lists, (run, _PRUNED_ROWS)).rowcount:
+            self._writer.execute("DELETE FROM runs WHERE run = ?", (run,))
+        return True
+
+    def shrink(self) -> None:
+        """Give the free pages back to the file system. It needs free space for twice what is kept."""
+        with told(self.path):
+            self._writer.execute("VACUUM")
+            self._writer.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+
+
+def _packed(data: bytes) -> bytes:
+    return zlib.compress(data, 1) if len(data) >= _COMPRESSED_FROM else data
 
 
 def remove_index(folder: Path) -> None:

@@ -7,17 +7,19 @@ from __future__ import annotations
 
 import sqlite3
 import threading
-from collections.abc import Collection, Iterator, Sequence
+import zlib
+from bisect import bisect_right
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from heapq import merge
 from itertools import count, groupby
 from operator import itemgetter
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from p2pledger.primitives.codec import Value, decode_own
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.history import BlockEntries, OutcomeLine
+from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, BlockEntries, OutcomeLine
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.storage.errors import DamagedStore, StorageFailed
 
@@ -35,10 +37,24 @@ __all__ = [
     "unfit",
 ]
 
+_T = TypeVar("_T")
 INDEX_FILE: Final = "index.db"
-INDEX_FORMAT: Final = 2
-"""A file of another one is made anew."""
+INDEX_FORMAT: Final = 3
+_READABLE_FORMATS: Final = (2, INDEX_FORMAT)
+"""A file of any other format is rebuilt."""
+ADDED_TABLES: Final = (
+    "segments (segment INTEGER PRIMARY KEY, tbl INTEGER NOT NULL, after INTEGER NOT NULL, versions INTEGER NOT NULL)",
+    "headers (height INTEGER PRIMARY KEY, header BLOB NOT NULL, certificate BLOB NOT NULL, retirement BLOB NOT NULL)",
+    "gathered (height INTEGER PRIMARY KEY, data BLOB NOT NULL)",
+)
+"""The tables that format 2 lacks."""
+ROOTS: Final = 64
+"""A table beside the 64 of the state: the number of each of those (1 byte) -> its root."""
 APPLICATION_ID: Final = int.from_bytes(b"p2li", "big")
+RECENT: Final = 65
+"""A table for the rows of the views' indexes, which are large and change often. They are stored only for the last block
+of each write, whose height ``RECENT_MARK`` then has, and only for a while. At other heights views scan."""
+RECENT_MARK: Final = b"\xff"
 PLACE_BYTES: Final = 16
 """Of a transaction in a list: 8 bytes of its identifier, and 8 that say where it is."""
 MOST_IN_BLOCK: Final = 1 << 24
@@ -62,6 +78,14 @@ SELECT key, (
 ) AS value FROM keys WHERE key IS NOT NULL AND value IS NOT NULL LIMIT :limit
 """
 """From key to key, so that it costs the same whether a row was changed once or a million times."""
+_ROW_AT: Final = """
+SELECT (SELECT min(height) FROM blocks),
+    (SELECT value FROM rows WHERE tbl = ? AND key = ? AND height <= ? ORDER BY height DESC LIMIT 1)
+"""
+"""With the first height that is kept, in the same read: pruning may go on meanwhile."""
+_LISTS: Final = "SELECT data FROM runs CROSS JOIN places USING (run) WHERE list = ? >> (16 - bits)"
+_ZLIB: Final = 0x78
+"""The first byte of compressed entries. Others begin as a MessagePack array."""
 
 
 class IndexReader:
@@ -93,24 +117,34 @@ class IndexReader:
             )
         with told(self.path):
             self._file = self.path.stat().st_ino
-            self._base: int | None = None
+            self._segments: dict[int, list[tuple[int, int]]] = {}
+            """Table -> (the height whose state a segment begins with, its number), ascending."""
+            self._last_segment = self._segments_height = -1
             self._reader = sqlite3.connect(
                 f"{self.path.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None, check_same_thread=False
             )
             self._reader.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
+            [self._format] = self._reader.execute("PRAGMA user_version").fetchone()
+            for table in ADDED_TABLES if self._format != INDEX_FORMAT else ():
+                self._reader.execute(f"CREATE TEMP TABLE {table}")
 
     def _follow(self) -> None:
         """Goes over to the file that has taken the place of the one that is open."""
         with self._reading:
-            if not self.path.exists() or self.path.stat().st_ino != self._file:
+            is_migrated = self._format != INDEX_FORMAT and self._rows("PRAGMA user_version") != [(self._format,)]
+            if is_migrated or not self.path.exists() or self.path.stat().st_ino != self._file:
                 # The old file stays open until there is a new one: else that one could get its inode, and go unnoticed.
                 old = self._reader
                 self._open_to_read()
                 old.close()
 
     def _rows(self, sql: str, *values: Any) -> list[tuple[Any, ...]]:
-        with self._reading, told(self.path):
-            return self._reader.execute(sql, values).fetchall()
+        with self._reading:
+            try:
+                return self._reader.execute(sql, values).fetchall()
+            except (sqlite3.Error, OSError):
+                with told(self.path):  # Only here, since entering it takes as long as a query.
+                    raise
 
     @property
     def height(self) -> int:
@@ -122,13 +156,39 @@ class IndexReader:
     @property
     def base(self) -> int:
         """The height whose state the index begins with: 0, or that of a snapshot. It knows what happened above."""
-        if self._base is None:
-            [(self._base,)] = self._rows("SELECT min(height) FROM blocks")
-        return self._base or 0
+        [(base,)] = self._rows("SELECT coalesce(min(height), 0) FROM blocks")
+        return int(base)
+
+    @property
+    def is_pruned(self) -> bool:
+        """Whether its ``base`` comes from pruning."""
+        return bool(self._rows("SELECT 1 FROM meta WHERE name = 'pruned'"))
+
+    @property
+    def marked_from(self) -> int:
+        """The first height that has a header, table roots and marks. Blocks of a migrated file have none."""
+        [(first,)] = self._rows("SELECT min(height) FROM headers")
+        return self.height + 1 if first is None else int(first)
 
     def _require_state(self, height: int) -> None:
-        if self._base != 0 and max(height, 0) < self.base:
-            raise Pruned(f"the past up to height {self.base}", self.base + 1)
+        """Call it after a read: if the height is kept now, pruning had not touched it then."""
+        if max(height, 0) < (base := self.base):
+            raise Pruned(f"the past up to height {base}", base + 1)
+
+    def _segments_of(self, table: int, height: int) -> list[tuple[int, int]]:
+        """Return the segments of a table, at least those that begin up to a height."""
+        with self._reading:
+            if height > self._segments_height:
+                self._segments_height = self.height
+                new = "SELECT segment, tbl, after FROM segments WHERE segment > ? AND after >= 0 ORDER BY segment"
+                for segment, of, after in self._rows(new, self._last_segment):
+                    self._segments.setdefault(of, [(-1, of)]).append((after, segment))
+                    self._last_segment = segment
+            return self._segments.get(table) or [(-1, int(table))]
+
+    def _segment_at(self, table: int, height: int) -> int:
+        segments = self._segments_of(table, height)
+        return segments[max(1, bisect_right(segments, height, key=itemgetter(0))) - 1][1]
 
     @property
     def block(self) -> bytes:
@@ -141,8 +201,8 @@ class IndexReader:
         return found[0][0] if found else None
 
     def height_at(self, time_ms: int) -> int:
-        """The newest block that is not later than this; -1 where all are."""
-        low, high = 0, self.height + 1
+        """The newest block that is not later than this; the height below ``base`` if all are."""
+        high, low = self.height + 1, self.base
         while low < high:  # Times ascend with the heights.
             middle = (low + high) // 2
             if (self.time_at(middle) or 0) <= time_ms:
@@ -156,11 +216,22 @@ class IndexReader:
         found = self._rows("SELECT id FROM blocks WHERE height = ?", height)
         return found[0][0] if found else None
 
+    def header(self, height: int) -> tuple[bytes, bytes] | None:
+        """Return the encoded header of a block, and its finalisation if a retirement needs that, else b""."""
+        found = self._rows("SELECT header, certificate FROM headers WHERE height = ?", height)
+        return (found[0][0], found[0][1]) if found else None
+
+    def retirement(self, height: int) -> bytes:
+        """Return the evidence for the records that a block retired; b"" if it retired none."""
+        found = self._rows("SELECT retirement FROM headers WHERE height = ?", height)
+        self._require_state(height)
+        return found[0][0] if found else b""
+
     def receipts(self, height: int) -> tuple[bytes, bytes, dict[int, str]]:
         """Of the transactions of a block: 32 bytes of each identifier, 4 of each receipt, and which rules refused, by
         number from 0 on."""
-        self._require_state(height - 1)
         found = self._rows("SELECT ids, codes, rules FROM blocks WHERE height = ?", height)
+        self._require_state(height - 1)
         ids, codes, rules = found[0] if found else (b"", b"", b"")
         return ids, codes, dict(decode_own(rules, what="rules of the index")) if rules else {}
 
@@ -169,7 +240,6 @@ class IndexReader:
 
         At most ``limit`` entries, in order; what concerned everybody is among them.
         """
-        self._require_state(height if skip >= MOST_IN_BLOCK else height - 1)
         sql = "SELECT height, data FROM entries WHERE account = ? AND height >= ? ORDER BY height"
         with (
             self._reading,
@@ -178,8 +248,9 @@ class IndexReader:
             closing(self._reader.cursor()) as all_,
         ):
             streams = [own.execute(sql, (account, height)), all_.execute(sql, (bytes(32), height))]
+            self._require_state(height if skip >= MOST_IN_BLOCK else height - 1)
             for at, parts in groupby(merge(*streams, key=itemgetter(0)), itemgetter(0)):
-                found = [entry for _, data in parts for entry in decode_own(data, what="entries of the index")]
+                found = [entry for _, data in parts for entry in self._unpacked(data)]
                 found.sort(key=itemgetter(0))
                 passed = skip if at == height else 0
                 some = [(place, *entry) for place, entry in enumerate(found[passed : passed + limit], passed + 1)]
@@ -191,6 +262,26 @@ class IndexReader:
                     limit -= len(some)
                 if limit <= 0:
                     return
+
+    def _unpacked(self, data: bytes) -> Any:
+        try:
+            return decode_own(zlib.decompress(data) if data[0] == _ZLIB else data, what="entries of the index")
+        except zlib.error as error:
+            raise DamagedStore("the index is damaged", where=str(self.path), why=str(error)) from error
+
+    def marks(self, prefix: bytes) -> list[tuple[bytes, int, int]]:
+        """Return (mark, height, number) of the marks that begin with 2 to 8 bytes, in this order.
+
+        Transactions whose identifiers begin so are among them, so the caller checks what it finds.
+        """
+        # Gathered marks first: those that join a run meanwhile are found twice, and not missed.
+        lists = self._rows("SELECT data FROM gathered") + self._rows(_LISTS, first_bits(prefix))
+        listed, base = b"".join([data for (data,) in lists]), self.base
+        places = {
+            (listed[at : at + 8], *divmod(int.from_bytes(listed[at + 8 : at + 16], "big"), MOST_IN_BLOCK))
+            for at in _found(listed, prefix)
+        }
+        return sorted(place for place in places if place[1] > base)
 
     def outcomes(self, ids: Sequence[bytes]) -> list[OutcomeLine | None]:
         """What became of transactions, in their order; None for those that no block has.
@@ -211,9 +302,8 @@ class IndexReader:
         [(listed,)] = self._rows("SELECT coalesce(max(height), 0) FROM runs")
         gathered = self._rows("SELECT height, ids FROM blocks WHERE height > ?", listed)
         found = {}
-        sql = "SELECT data FROM runs CROSS JOIN places USING (run) WHERE list = ? >> (16 - bits)"
         for identifier in sorted(ids):  # Neighbours are on one page.
-            listed = b"".join([data for (data,) in self._rows(sql, first_bits(identifier))])
+            listed = b"".join([data for (data,) in self._rows(_LISTS, first_bits(identifier))])
             found[identifier] = {
                 divmod(int.from_bytes(listed[at + 8 : at + 16], "big"), MOST_IN_BLOCK)
                 for at in _found(listed, identifier[:8])
@@ -226,52 +316,57 @@ class IndexReader:
 
     def _outcome(self, identifier: bytes, height: int, index: int) -> OutcomeLine | None:
         sql = "SELECT time_ms, substr(ids, ?, 32), substr(codes, ?, 4), rules FROM blocks WHERE height = ?"
-        [(time_ms, there, codes, rules)] = self._rows(sql, 32 * index + 1, 4 * index + 1, height)
-        if there != identifier:
-            return None  # Its first bytes are the same.
+        found = self._rows(sql, 32 * index + 1, 4 * index + 1, height)
+        if not found or found[0][1] != identifier:
+            return None  # Its block is pruned, or only its first bytes are the same.
+        [(time_ms, _, codes, rules)] = found
         rule = dict(decode_own(rules, what="rules of the index")).get(index, "")
         code, operation = int.from_bytes(codes[:2], "big"), int.from_bytes(codes[2:], "big")
         return OutcomeLine(height, time_ms, code, operation, rule)
 
     def row(self, table: int, key: bytes, height: int) -> bytes | None:
         """The row of a key as the block of ``height`` left it; None if there was none."""
-        self._require_state(height)
-        sql = "SELECT value FROM rows WHERE tbl = ? AND key = ? AND height <= ? ORDER BY height DESC LIMIT 1"
-        found = self._rows(sql, int(table), key, height)
-        return found[0][0] if found else None
+        [(base, value)] = self._rows(_ROW_AT, self._segment_at(table, height), key, height)
+        if base and height < base:
+            self._require_state(height)
+        row: bytes | None = value
+        return row
 
     def rows(
         self, table: int, height: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
     ) -> list[tuple[bytes, bytes]]:
         """Up to ``limit`` (key, row) below a prefix and behind ``after``, in key order, as a block left them."""
-        self._require_state(height)
         start = prefix if after is None or after < prefix else after + b"\0"
-        values = {"table": int(table), "height": height, "start": start, "end": prefix + _BEHIND_ALL, "limit": limit}
+        segment = self._segment_at(table, height)
+        values = {"table": segment, "height": height, "start": start, "end": prefix + _BEHIND_ALL, "limit": limit}
         with self._reading, told(self.path):
-            return self._reader.execute(_ROWS_AT, values).fetchall()
+            found = self._reader.execute(_ROWS_AT, values).fetchall()
+        self._require_state(height)
+        return found
 
     def pages(self, table: int, height: int, prefix: bytes = b"") -> Iterator[list[tuple[bytes, bytes]]]:
         """All that ``rows`` gives, in pages of any length; several times faster where most rows have few versions.
 
         It reads versions as they lie, and jumps over the rest of the last key of each page.
         """
-        self._require_state(height)
         sql = "SELECT key, height, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? ORDER BY key, height LIMIT ?"
-        start = prefix
-        while versions := self._rows(sql, int(table), start, prefix + _BEHIND_ALL, _PAGE):
+        start, segment = prefix, self._segment_at(table, height)
+        while versions := self._rows(sql, segment, start, prefix + _BEHIND_ALL, _PAGE):
             found, last = {key: value for key, since, value in versions if since <= height}, versions[-1][0]
             found[last] = self.row(table, last, height)
             yield [row for row in found.items() if row[1] is not None]
             start = last + b"\0"
+        self._require_state(height)
 
     def versions(self, table: int, keys: set[bytes]) -> dict[bytes, list[tuple[int, bytes | None]]]:
-        """Key -> all (height, row) that it ever had, oldest first. For many keys whose rows rarely change."""
+        """Key -> all (height, row) that the index has, oldest first. For many keys whose rows rarely change."""
         found: dict[bytes, list[tuple[int, bytes | None]]] = {}
         ordered = sorted(keys)
-        for start in range(0, len(ordered), _PAGE):
-            for key, height, value in self._versions_around(int(table), ordered[start : start + _PAGE]):
-                if key in keys:
-                    found.setdefault(key, []).append((height, value))
+        for _, segment in list(self._segments_of(table, self.height)):
+            for start in range(0, len(ordered), _PAGE):
+                for key, height, value in self._versions_around(segment, ordered[start : start + _PAGE]):
+                    if key in keys and (key not in found or found[key][-1][0] < height):  # Else it is a copy.
+                        found.setdefault(key, []).append((height, value))
         return found
 
     def _versions_around(self, table: int, keys: list[bytes]) -> list[tuple[Any, ...]]:
@@ -289,18 +384,30 @@ class IndexReader:
     ) -> Iterator[tuple[int, bytes, bytes | None]]:
         """(height, key, row) of all changes below a prefix from one height to another, by height and key."""
         self._require_state(first - 1)
-        return self._sorted(
-            "SELECT height, key, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? AND height BETWEEN ? AND ?",
-            (int(table), prefix, prefix + _BEHIND_ALL, first, last),
-            "SELECT height, key, value FROM {sorted}",
-            _PAGE,
-        )
+        return self._changes(table, first, last, prefix)
+
+    def _changes(self, table: int, first: int, last: int, prefix: bytes) -> Iterator[tuple[int, bytes, bytes | None]]:
+        select = "SELECT height, key, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? AND height BETWEEN ? AND ?"
+        segments = self._segments_of(table, last)
+        start = max(1, bisect_right(segments, first - 1, key=itemgetter(0))) - 1
+        for after, segment in segments[start : bisect_right(segments, last - 1, key=itemgetter(0))]:
+            values = (segment, prefix, prefix + _BEHIND_ALL, max(first, after + 1), last)
+            if first == last:  # One block's changes fit into memory, and come in key order.
+                yield from self._rows(f"{select} ORDER BY key", *values)
+            else:
+                yield from self._sorted(select, values, "SELECT height, key, value FROM {sorted}", _PAGE)
+        self._require_state(first - 1)
 
     def entries_between(
         self, first: int, last: int, accounts: Collection[bytes] | None = None
     ) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
         """(height, account, entries) from one height to another, by height and account; of some accounts or of all."""
         self._require_state(first - 1)
+        return self._entries_between(first, last, accounts)
+
+    def _entries_between(
+        self, first: int, last: int, accounts: Collection[bytes] | None
+    ) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
         among = "" if accounts is None else f" AND account IN ({','.join('?' * len(accounts))})"
         found = self._sorted(
             f"SELECT height, account FROM entries WHERE height BETWEEN ? AND ?{among}",
@@ -308,7 +415,8 @@ class IndexReader:
             "SELECT height, account, data FROM {sorted} CROSS JOIN entries USING (account, height)",
             _ENTRIES_PAGE,
         )
-        return ((height, account, decode_own(data, what="entries of the index")) for height, account, data in found)
+        yield from ((height, account, self._unpacked(data)) for height, account, data in found)
+        self._require_state(first - 1)
 
     def _sorted(self, select: str, values: Sequence[Any], fetch: str, page: int) -> Iterator[Any]:
         """Sorts what ``select`` finds into a temporary table on disk, and fetches that page by page.
@@ -327,8 +435,13 @@ class IndexReader:
             with suppress(StorageFailed):  # A reader that was closed has dropped it.
                 self._rows(f"DROP TABLE {name}")
 
+    def has_recent(self, height: int) -> bool:
+        """Return whether the index has the rows of ``RECENT`` for a height."""
+        sql = "SELECT 1 FROM rows WHERE tbl = ? AND key = ? AND height = ?"
+        return bool(self._rows(sql, self._segment_at(RECENT, height), RECENT_MARK, height))
+
     def at(self, height: int) -> PastState:
-        """The state as the block of this height left it, without table REPLAY."""
+        """The state after the block of this height, without table REPLAY and the identifiers of retired records."""
         return PastState(self, height)
 
 
@@ -343,7 +456,7 @@ def unfit(path: Path, network_id: bytes) -> str:
         with told(path), closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=rw", uri=True)) as probe:
             [application_id] = probe.execute("PRAGMA application_id").fetchone()
             [version] = probe.execute("PRAGMA user_version").fetchone()
-            if (application_id, version) != (APPLICATION_ID, INDEX_FORMAT):
+            if application_id != APPLICATION_ID or version not in _READABLE_FORMATS:
                 return f"it has format {version}, and {INDEX_FORMAT} is known here"
             row = probe.execute("SELECT value FROM meta WHERE name = 'network_id'").fetchone()
             if row is None or row[0] != network_id:
@@ -377,16 +490,32 @@ class PastState:
     def __init__(self, index: IndexReader, height: int) -> None:
         self._index = index
         self.height = height
+        self._has_recent: bool | None = None
 
     def get(self, table: int, key: bytes) -> bytes | None:
         """The row of a key; None if there was none."""
+        if table == VIEW_INDEX_TABLE and key[0] in VIEW_INDEX_KINDS:
+            return self._recent(lambda: self._index.row(RECENT, key, self.height))
         return self._index.row(table, key, self.height)
 
     def scan(
         self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
     ) -> list[tuple[bytes, bytes]]:
         """Up to ``limit`` (key, row) below a prefix and behind ``after``, in key order."""
+        if table == VIEW_INDEX_TABLE and prefix and prefix[0] in VIEW_INDEX_KINDS:
+            return self._recent(lambda: self._index.rows(RECENT, self.height, prefix, after, limit)) or []
         return self._index.rows(table, self.height, prefix, after, limit)
+
+    def _recent(self, read: Callable[[], _T]) -> _T | None:
+        """Read rows of the views' indexes. Either all of them are there, or none."""
+        if self._has_recent is None:
+            self._has_recent = self._index.has_recent(self.height)
+        if not self._has_recent:
+            return None
+        found = read()
+        if not self._index.has_recent(self.height):
+            raise Pruned(f"the look-up table of height {self.height}", self.height + 1)
+        return found
 
 
 @contextmanager

@@ -35,12 +35,14 @@ _IN_TIME: Final = ("", "FUTU", "CYCL")
 @dataclass(frozen=True, slots=True)
 class InstructionAnswer:
     """``forecast`` says what settling it would give; null once that is done. ``steps`` are those that it has reached,
-    of entry, matched, irrevocable and final. ``block_steps`` are those of the block that settled it."""
+    of entry, matched, irrevocable and final. ``block_steps`` are those of the block that settled it. ``retired``: it
+    has left the state, and ``/records`` proves it."""
 
     instruction: InstructionReasons
     forecast: Forecast | None
     steps: tuple[MomentLine, ...]
     block_steps: tuple[Step, ...]
+    retired: bool = False
 
 
 def instructions(
@@ -117,26 +119,26 @@ def instruction(look: Look, instruction: Annotated[str, within(1, 64)]) -> Instr
     """One instruction, by its identifier or reference: its steps, why it is where it is for each side, who lacks what,
     and what settling it would give."""
     identifier = instruction_named(look, instruction)
-    found: InstructionReasons = look.view("instruction_reasons", identifier)
+    height, found = look.view_at("instruction_reasons", identifier)
     line, steps = found.told.line, [moment for moment in found.told.moments if moment.height]
     forecast: Forecast | None = None
     if line.processing in ("pending", "accepted") and line.settlement != "settled":
         forecast = look.view("forecast", identifier)
-    if line.matching == "matched" and (matched := _matched(look, identifier)).height > look.past.index.base:
+    if line.matching == "matched" and (matched := _matched(look, identifier, height)).height > look.past.index.base:
         steps.insert(1, matched)
     final = next((step.height for step in steps if step.name == "final"), 0)
     way = steps_of(look, look.block(final).header) if final >= look.past.first_height else ()
-    return InstructionAnswer(found, forecast, tuple(steps), way)
+    return InstructionAnswer(found, forecast, tuple(steps), way, height < look.height)
 
 
-def _matched(look: Look, identifier: bytes) -> MomentLine:
+def _matched(look: Look, identifier: bytes, last: int) -> MomentLine:
     """The row does not say when it was matched, but its past does."""
 
     def is_matched(height: int) -> bool:
         row = Books(look.past.index.at(height)).row(InstructionRow, identifier)
         return row is not None and row.matched is Matched.MATCHED
 
-    height = bisect_left(range(look.height), True, look.past.index.base, key=is_matched)
+    height = bisect_left(range(last), True, look.past.index.base, key=is_matched)
     return MomentLine("matched", height, look.past.index.time_at(height) or 0)
 
 

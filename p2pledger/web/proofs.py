@@ -2,21 +2,29 @@
 
 from __future__ import annotations
 
+import re
+from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Annotated, Final
 
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.ledger.finality import FinalityProof, Turn, check_finality
+from p2pledger.ledger.record_proof import check_record
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.schema.field_types import Account, AssetName
+from p2pledger.primitives.schema.forms import within
+from p2pledger.reports.trail.rows import RetiredLine, retired_lines
+from p2pledger.server.index.record_proofs import record_proof as proof_of_record
 from p2pledger.web.chain import BlockName, height_named
-from p2pledger.web.read_context import Look
-from p2pledger.web.resources import Resource, do
+from p2pledger.web.read_context import Look, refusals
+from p2pledger.web.resources import Resource, do, read
+from p2pledger.web.searching import instruction_named
 from p2pledger.web.services import Errand, File
 
 __all__ = ["RESOURCES"]
 
+RecordName = Annotated[str, within(1, 160)]
 _MOST_HEADERS: Final = 1_000
 """Blocks above one among which a finalisation is looked for."""
 
@@ -62,8 +70,35 @@ async def block_proof(errand: Errand, block: BlockName) -> File:
     raise P2PLedgerError("its finalisation is not there yet", hint="Ask again in a second", code="busy")
 
 
+@dataclass(frozen=True, slots=True)
+class RecordAnswer:
+    """The rows of a retired record, first its own. ``signers`` have certified the block after its retirement."""
+
+    rows: tuple[RetiredLine, ...]
+    signers: tuple[str, ...]
+
+
+def record(look: Look, record: RecordName) -> RecordAnswer:
+    """A record of any kind that has retired from the state, by its identifier; an instruction also by its reference."""
+    found = check_record(_proof(look, record), look.past.genesis.hash)
+    return RecordAnswer(tuple(retired_lines(found, look.read.version)), found.finality.signers)
+
+
+async def record_proof(errand: Errand, record: RecordName) -> File:
+    """A file that proves a retired record, to whoever knows the genesis (simplex)."""
+    return File("record.proof", await errand.look(lambda look: _proof(look, record)))
+
+
+def _proof(look: Look, name: str) -> bytes:
+    identifier = bytes.fromhex(name) if re.fullmatch("([0-9a-fA-F]{2}){32,80}", name) else instruction_named(look, name)
+    with refusals():
+        return proof_of_record(look.past, look.scope, identifier)
+
+
 _TAG: Final = "Proofs"
 RESOURCES: Final[tuple[Resource, ...]] = (
     do("GET", "/proofs/holdings/{who}/{asset}", holding_proof, _TAG),
     do("GET", "/proofs/blocks/{block}", block_proof, _TAG),
+    read("/records/{record}", record, _TAG),
+    do("GET", "/proofs/records/{record}", record_proof, _TAG),
 )

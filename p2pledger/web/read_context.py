@@ -13,6 +13,8 @@ from contextlib import contextmanager
 from difflib import get_close_matches
 from typing import Any, Final
 
+from p2pledger.ledger.books import Readable
+from p2pledger.ledger.market.features.retention.views import explained
 from p2pledger.ledger.market.overview.views import VIEWS
 from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.market.reading.readers import NotEntitled
@@ -155,9 +157,24 @@ class Look:
 
     def view(self, name: str, *arguments: Value) -> Any:
         """The statement of a view. InvalidInput with the code of the view where it gives none."""
-        count, respond = VIEWS[name]
+        return self.view_at(name, *arguments)[1]
+
+    def view_at(self, name: str, *arguments: Value) -> tuple[int, Any]:
+        """Like ``view``, with the height that answered. For a retired record that is the last one that had it."""
+
+        def respond(read: Reading) -> Any:
+            count, view = VIEWS[name]
+            return view(read, Fields(arguments, what=f"view {name}", count=count))
+
+        def watched(state: Readable) -> Any:
+            return respond(Reading(state, self.read.place, self.scope.key, self.scope))
+
         with refusals():
-            return respond(self.read, Fields(arguments, what=f"view {name}", count=count))
+            try:
+                return self.height, respond(self.read)
+            except NoView as refusal:
+                last = self.past.last_height(explained(refusal, self.read.books, ()), self.height, watched)
+            return last, respond(self.reading(last))
 
 
 @contextmanager

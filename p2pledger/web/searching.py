@@ -17,6 +17,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import InstructionLine
 from p2pledger.primitives.schema.forms import within
+from p2pledger.server.index.record_proofs import may_read_record
 from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Resource, read
 
@@ -30,8 +31,8 @@ _MOST_COMPARED: Final = 20_000
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """``kind``: block, transaction, party, account, instrument, instruction, order or contract. ``id`` names it in its
-    own resource."""
+    """``kind``: block, transaction, party, account, instrument, instruction, order, contract or (retired) record.
+    ``id`` names it in its own resource."""
 
     kind: str
     id: str
@@ -72,6 +73,11 @@ def _found(look: Look, text: str) -> Iterator[Found]:
         for line in look.view("instructions", b"", _before(text), _MOST).lines:
             if line.id.hex().startswith(text.lower()):
                 yield _instruction(look, line)
+    yield from (_instruction(look, line) for line in _retired(look, text))
+
+
+def _retired(look: Look, text: str) -> tuple[InstructionLine, ...]:
+    return look.past.retired_instructions(text, look.height, look.scope)
 
 
 def _identified(look: Look, identifier: bytes) -> Iterator[Found]:
@@ -87,9 +93,10 @@ def _identified(look: Look, identifier: bytes) -> Iterator[Found]:
         name = look.read.called(identifier) if look.scope.may_read(identifier) else look.called(identifier)
         kind = "party" if look.read.books.row(Party, identifier) else "account"
         yield Found(kind, digits, name or digits[:16], f"{kind} {digits[:16]}")
-    for kind in ("instruction", "contract"):
-        if look.has(kind, identifier):
-            yield Found(kind, digits, f"{kind} {digits[:16]}", "")
+    kinds = [kind for kind in ("instruction", "contract") if look.has(kind, identifier)]
+    yield from (Found(kind, digits, f"{kind} {digits[:16]}", "") for kind in kinds)
+    if not kinds and may_read_record(look.past, look.scope, identifier, look.height):
+        yield Found("record", digits, f"record {digits[:16]}", "retired")
     if look.read.books.row(OrderRow, identifier) is not None:
         if any(one.line.id == identifier for one in look.view("order_records", _before(digits)).lines):
             yield Found("order", digits, f"order {digits[:16]}", "")
@@ -154,7 +161,9 @@ def instruction_named(look: Look, text: str) -> bytes:
     if re.fullmatch("[0-9a-fA-F]{64}", text):
         return bytes.fromhex(text)
     lines = look.view("instruction_list", b"", b"", text, b"", 3).lines if len(text.encode()) <= 35 else ()
-    found: list[bytes] = [one.line.id for one in lines]
+    found: list[bytes] = [one.line.id for one in lines] or [
+        line.id for line in _retired(look, text) if line.reference == text
+    ]
     if not found:
         near = " or ".join(line.reference for line in _near_instructions(look, text))
         hint = f"Did you mean {near}?" if near else "Give its reference, or the 64 digits of its identifier"

@@ -3,6 +3,7 @@
 import io
 import random
 from collections.abc import Callable
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -12,7 +13,21 @@ import pytest
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import account_named
-from p2pledger.reports.trail.proof import check_trail, proved_steps, read_records, write_records
+from p2pledger.reports.period import reading_at
+from p2pledger.reports.trail.proof import (
+    check_trail,
+    provable_height,
+    proved_steps,
+    read_records,
+    records_of,
+    write_records,
+)
+from p2pledger.reports.trail.replay import trail
+from p2pledger.reports.trail.subject import find_subject
+from p2pledger.server.config import load_keypair
+from p2pledger.server.index.past import Past
+from p2pledger.storage.index_reader import IndexReader
+from p2pledger.web.launcher import folder_of
 from tests.reports.conftest import BOND, JUDGMENT, SHARE, Market
 
 pytestmark = pytest.mark.slow
@@ -64,6 +79,24 @@ def test_the_file_alone_gives_the_same_trail(market: Market, tmp_path: Path, wha
     assert elsewhere.lines("audit", "verify", tmp_path / "p", "--genesis", written["genesis_hash"]) == shown
     foreign = elsewhere.run("audit", "verify", tmp_path / "p", "--genesis", "00" * 32, "--json")
     assert (foreign.code, foreign.values["reason"]) == (1, "wrong_genesis")
+
+
+@pytest.mark.parametrize(
+    ("what", "after"),
+    [("=A-1", 0), ("A-LATE", 0), ("B-GONE", 0), ("B-POOR", 0), (BOND, 1), (SHARE, 9), ("broker-3", 1), ("broker-6", 1)],
+)
+def test_the_index_gives_the_same_trail_and_proof_as_executing_the_chain(market: Market, what: str, after: int) -> None:
+    with closing(Past.beside(folder_of(market.directory, ""))) as past, pytest.MonkeyPatch.context() as patch:
+        node_key = load_keypair(folder_of(market.directory, "")).public_key
+        read = reading_at(past, min(past.index.height, provable_height(past)), past.reader(node_key))
+        subject = find_subject(read, what, past=past)
+        assert subject == find_subject(read, what)
+        patch.setattr(Past, "replay_base", None)
+        indexed = list(trail(past, read, subject, after)), list(records_of(past, read, subject, after))
+        patch.undo()
+        patch.setattr(IndexReader, "marked_from", 2**62)
+        assert indexed[0] == list(trail(past, read, subject, after)) != []
+        assert indexed[1] == list(records_of(past, read, subject, after))
 
 
 @pytest.fixture(scope="module")

@@ -31,7 +31,7 @@ from p2pledger.primitives.responses.history import (
 from p2pledger.primitives.schema.forms import reader_of
 from p2pledger.storage.errors import DirectoryInUse, StorageFailed
 from p2pledger.storage.index import Index
-from p2pledger.storage.index_reader import IndexReader
+from p2pledger.storage.index_reader import RECENT, IndexReader
 from tests.ledger.market.walk import stage
 from tests.ledger.market.walk.walker import walk
 from tests.storage import workload
@@ -232,7 +232,9 @@ def test_transactions_are_found_however_often_their_lists_were_merged(tmp_path: 
 def test_an_index_that_is_made_anew_is_the_same(chain: Chain, index: Index) -> None:
     def content() -> list[str]:
         with sqlite3.connect(index.path) as file:
-            return list(file.iterdump())
+            # The rows of RECENT depend on which blocks were written together.
+            starts = tuple(f'INSERT INTO "{table}" VALUES({RECENT},' for table in ("rows", "segments"))
+            return [line for line in file.iterdump() if not line.startswith(starts)]
 
     before = content()
     index.clear()

@@ -236,7 +236,7 @@ def listed(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = ""
             if not page.statement.next:
                 return page
 
-    answer, _ = read_view(directory, node, ask)
+    answer, _ = read_view(directory, node, ask, lists="proposals")
     if as_json:
         emit_statement("proposal.list", answer, lines=plain_of(tuple(lines)))
         return

@@ -87,6 +87,42 @@ def prune(
         say("More blocks stay than --keep asks for: a node prunes only below a snapshot (docs/operating/storage.md).")
 
 
+@app.command("prune-index")
+@command
+def prune_index(
+    node: Annotated[str, typer.Argument(help="The node's name.")],
+    keep_days: Annotated[
+        int, typer.Option("--keep-days", min=1, metavar="DAYS", help="How many days of history stay.")
+    ],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Delete old history from the index of a stopped node, with its retired records. Only an archive can rebuild it.
+
+    \b
+    Example: p2pledger storage prune-index VENUE-A --keep-days 400
+    """
+    from p2pledger.primitives.names import suggestion
+    from p2pledger.server.index import pruning
+    from p2pledger.storage.holds import lowest_hold
+
+    folders = _folders(directory)
+    if node not in folders:
+        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(folders)), code="unknown_node")
+    try:
+        base, freed = pruning.prune_index(folders[node], keep_days)
+    except P2PLedgerError as error:
+        if error.code == "directory_in_use":
+            error.hint = "Stop the node first. With index_keep_days in its config.json it prunes while it runs"
+        raise
+    if as_json:
+        emit("p2pledger.storage.prune-index/1", {"node": node, "freed_bytes": freed, "first_height": base + 1})
+    else:
+        print(f"{node}: {freed / _MIB:,.1f} MiB freed; its index answers from height {base + 1} on")
+    if (hold := lowest_hold(folders[node])) is not None and hold.height <= base + 1:
+        say(f"More history may stay than --keep-days asks for: {hold.waiting()}.")
+
+
 def _folders(directory: Path) -> dict[str, Path]:
     """By name: the nodes of a cluster or an institution, or the one node whose directory this is."""
     from p2pledger.server.config import CONFIG_FILE, load_config

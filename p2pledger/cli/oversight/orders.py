@@ -66,7 +66,7 @@ def orders_list(
             lines, after = [*lines, *page.lines], page.next
         return replace(answer, statement=OrderRecords(tuple(lines), b""))
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
+    answer, names = read_view(directory, node, ask, reader, at=at, lists="orders")
     records = answer.statement.lines
     if as_json:
         beside = ("entered_ms", "ended_ms", "lifts", "lifted_by")

@@ -55,7 +55,7 @@ def trail(
 ) -> None:
     """Show who did what, by which authority, with the values before and after.
 
-    It executes the chain again from the files of a node with an index, which may be running.
+    It reads the files of a node with an index, which may be running.
 
     \b
     Examples: p2pledger audit trail CND100000017 --proof bond.trail
@@ -68,7 +68,7 @@ def trail(
     form = one_format(as_json, as_csv)
     with opened(directory, node, reader, first, last) as source:
         if proof is None:
-            subject = find_subject(source.read, what, kind)
+            subject = find_subject(source.read, what, kind, source.past)
             about = {"kind": subject.kind, "subject": subject.name, "after_height": source.after, **source.about}
             _print(form, "audit.trail", about, replay.trail(source.past, source.read, subject, source.after))
             return
@@ -82,7 +82,7 @@ def trail(
 def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
     """The file appears whole, and checked as its receiver will check it, or not at all."""
     from p2pledger.reports.period import reading_at
-    from p2pledger.reports.trail.proof import check_trail, provable_height, records_of, write_records
+    from p2pledger.reports.trail.proof import check_trail, provable_height, proved_period, records_of, write_records
     from p2pledger.reports.trail.subject import find_subject
     from p2pledger.storage.files import sync_directory
 
@@ -93,10 +93,13 @@ def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
     if any(past.index.receipts(above)[0] for above in range(height + 1, source.read.place.height + 1)):
         say(f"the transactions above height {height} are left out: no later block certifies them yet")
     read = reading_at(past, height, source.read.scope)
-    subject, partial = find_subject(read, what, kind), path.with_name(f"{path.name}.partial")
+    subject, partial = find_subject(read, what, kind, past), path.with_name(f"{path.name}.partial")
+    if subject.last_height:
+        say(f"the proof ends at height {subject.last_height}, before its retirement: see 'p2pledger proof record'")
+    read, after = proved_period(past, read, subject, source.after)
     try:
         with partial.open("w+b") as file:
-            write_records(file, records_of(past, read, subject, min(source.after, height)))
+            write_records(file, records_of(past, read, subject, after))
             file.flush()
             os.fsync(file.fileno())
             found = check_trail(file, past.genesis.hash)

@@ -55,7 +55,7 @@ def venue_report(
             lines.extend((await client.instruction_list(by=account, after=behind, limit=limit)).statement.lines)
         return await client.venue_report(account, after=behind, limit=limit)
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
+    answer, names = read_view(directory, node, ask, reader, at=at, lists="instructions")
     if as_json:
         emit_statement("venue.report", answer)
         return

@@ -1,4 +1,4 @@
-"""p2pledger proof: write and verify proofs of holdings. Verification needs no node and no trusted party."""
+"""p2pledger proof: write and verify proofs of holdings and of retired records. Verification needs no node."""
 
 from __future__ import annotations
 
@@ -10,13 +10,18 @@ import typer
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.proofs.certificate import checked, read_proof
+from p2pledger.cli.shared.views import LookOption, read_view
+from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
+    from p2pledger.api.queries import Questions
     from p2pledger.ledger.holding_proof import ProvedHolding
+    from p2pledger.ledger.record_proof import ProvedRecord
+    from p2pledger.primitives.notation.operations import Names
 
 __all__ = ["app", "holding_values", "tell_holding"]
 
-app = typer.Typer(help="Prove holdings to counterparties.", no_args_is_help=True)
+app = typer.Typer(help="Prove holdings and retired records to counterparties.", no_args_is_help=True)
 
 
 @app.command()
@@ -69,6 +74,58 @@ def holdings(
         tell_holding(found, asset)
 
 
+@app.command()
+@command
+def record(
+    what: Annotated[str, typer.Argument(help="The identifier of a record of any kind, or an instruction's reference.")],
+    out: Annotated[Path | None, typer.Option("--out", help="Also write the file that proves it.")] = None,
+    by: Annotated[str, typer.Option("--by", metavar="WHO", help="Who made the instruction.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    reader: LookOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Show a record that has retired from the state, and prove it to whoever knows the genesis. It needs an index.
+
+    \b
+    Examples: p2pledger proof record T-1 --out trade.proof
+              p2pledger proof verify trade.proof
+    """
+    from p2pledger.api.references import record_named
+    from p2pledger.api.retired import fetch_record_proof
+    from p2pledger.ledger.record_proof import check_record
+    from p2pledger.primitives.notation.operations import value_of
+    from p2pledger.primitives.schema.forms import Account
+
+    async def ask(client: Questions, names: Names) -> tuple[bytes, ProvedRecord]:
+        maker = value_of(Account("by"), by, names) if by else b""
+        data = await fetch_record_proof(client, await record_named(client, names, what, by=maker))
+        return data, check_record(data, client.genesis.hash)
+
+    (data, found), _ = read_view(directory, node, ask, reader)
+    if out is not None:
+        out.write_bytes(data)
+    _tell_record("p2pledger.proof.record/1", found, {"file": out and str(out)}, as_json)
+
+
+def _tell_record(schema: str, found: ProvedRecord, about: dict[str, Any], as_json: bool) -> None:
+    from dataclasses import asdict
+
+    from p2pledger.primitives.text.display import visible
+    from p2pledger.reports.trail.rows import retired_lines
+
+    lines, finality = retired_lines(found), found.finality
+    if as_json:
+        signed = {"signers": list(finality.signers), "genesis_hash": finality.genesis_hash.hex()}
+        emit(schema, {**about, "rows": [asdict(line) for line in lines], **signed})
+        return
+    for line in lines:
+        print(visible(f"{line.record} {line.of}, retired at height {line.height}"))
+        print(visible("  " + ", ".join(f"{each.name} {each.value}" for each in line.fields)))
+    print(visible(f"signed by {', '.join(finality.signers)}"))
+    print(f"genesis {finality.genesis_hash.hex()}")
+
+
 @app.command("verify")
 @command
 def verify_proof(
@@ -87,10 +144,20 @@ def verify_proof(
     """
     from p2pledger.cli.proofs.verify import known_hash
     from p2pledger.ledger.holding_proof import check_holding
+    from p2pledger.ledger.record_proof import check_record, is_record_proof
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import units_of
 
     known = known_hash(genesis, directory)
+    if is_record_proof(read_proof(path)):
+        if amount:
+            raise InvalidInput(f"{path} proves a record, and no holding", hint="Leave out --amount", code="usage")
+        proved = checked(path, lambda data: check_record(data, known), "p2pledger.proof.verify/1", as_json)
+        about = {"file": str(path), "ok": True, "genesis_known": known is not None}
+        _tell_record("p2pledger.proof.verify/1", proved, about, as_json)
+        if known is None:
+            say("The genesis is NOT CHECKED: anybody can make a network. Give --genesis.")
+        return
     found = checked(path, lambda data: check_holding(data, known), "p2pledger.proof.verify/1", as_json)
     asset = asset_text(found.asset)
     units = units_of(amount, found.decimals, asset) if amount else 0

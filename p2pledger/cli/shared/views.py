@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from p2pledger._moved import moved_names
-from p2pledger.cli.output import emit, say
+from p2pledger.cli.output import counted, emit, say
 from p2pledger.cli.shared.names import known_names
 
 if TYPE_CHECKING:
@@ -101,10 +101,15 @@ def read_view(
     reader: str = "",
     at: str = "",
     asset: bytes = b"",
+    lists: str = "",
 ) -> tuple[_T, Names]:
-    """The answer of a node, or of its index ``at`` a height, time or day, and the names of whom it is about."""
+    """The answer of a node, or of its index ``at`` a height, time or day, and the names of whom it is about.
+
+    ``lists`` names the records that the answer lists, if finished ones retire. The user is then told so.
+    """
     import trio
 
+    from p2pledger.api.retired import retirement_of
     from p2pledger.cluster.remote import Remote
 
     remote = Remote(directory)
@@ -113,7 +118,15 @@ def read_view(
         async with remote.connect(reader, node) as client:
             names = await known_names(client, remote)
             async with asked_at(client, at, asset) as asked:
-                return await ask(asked, names), names
+                answer = await ask(asked, names)
+                if lists and (last := await retirement_of(asked)).height:
+                    say(
+                        f"Finished {lists} retire after {counted(last.days, 'business day')}, and are then not listed. "
+                        "An index still has them: give --at with an earlier day, or ask for one by its identifier."
+                        if last.days
+                        else f"Finished {lists} have retired up to height {last.height}. An index lists them with --at."
+                    )
+                return answer, names
 
     return trio.run(run)
 

@@ -222,7 +222,7 @@ def instruction_list(
         party, maker = (account_named_by(names, each) if each else b"" for each in (who, by))
         return await client.instruction_list(party, by=maker, reference=reference, after=behind, limit=limit)
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
+    answer, names = read_view(directory, node, ask, reader, at=at, lists="instructions")
     found = answer.statement
     if as_json:
         lines = [{**plain_of(each.line), "why": each.why} for each in found.lines]

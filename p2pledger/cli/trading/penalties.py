@@ -50,7 +50,7 @@ def listed(
         found.sort(key=lambda line: (line.day, line.reference))
         return replace(page, statement=replace(page.statement, lines=tuple(found)))
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
+    answer, names = read_view(directory, node, ask, reader, at=at, lists="penalties")
     if as_json:
         emit_statement("penalties.list", answer)
         return

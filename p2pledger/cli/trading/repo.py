@@ -61,7 +61,7 @@ def listed(
             answer = replace(answer, statement=book)
         return answer
 
-    answer, names = read_view(directory, node, ask, reader, at)
+    answer, names = read_view(directory, node, ask, reader, at, lists="repos")
     if as_json:
         emit_statement("repos", answer)
         return

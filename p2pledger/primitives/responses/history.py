@@ -10,7 +10,8 @@ from collections.abc import Mapping, Sequence
 from enum import IntEnum
 from typing import Annotated, Final, TypeAlias
 
-from p2pledger.primitives.codec import Value
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.codec import Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import MOST_RULE_BYTES
@@ -42,7 +43,17 @@ MOST_EVENTS: Final = 1_000
 """Most entries in one answer."""
 MOST_OUTCOMES: Final = 4_096
 """Most transactions in one question."""
+MAX_PART_ROWS: Final = 64
+"""Most rows in one part of the proof of a retired record."""
+VIEW_INDEX_TABLE: Final = 63
+VIEW_INDEX_KINDS: Final = range(80, 83)
+"""The table and kinds of the rows by which views find other rows. The index keeps them for recent heights only."""
+UNKNOWN_RECORDS: Final = frozenset(
+    {"retired", *(f"unknown_{kind}" for kind in ("instruction", "contract", "repo", "draft", "proposal", "cycle"))}
+)
+"""The codes with which a view says that the state lacks a record of a kind that retires."""
 
+_MAX_HEADER_BYTES: Final = 1_024
 _Word: TypeAlias = Annotated[str, within(0, 64)]
 _Reference: TypeAlias = Annotated[bytes, within(0, 32)]
 _BucketNumber: TypeAlias = Annotated[int, within(0, max(Bucket))]
@@ -102,6 +113,10 @@ class History:
 
     ``ids`` has 32 bytes a transaction and ``codes`` 4, as in the outcome of a block; ``rules`` names what refused one,
     by its number from 0 on. ``entries``: by account, in order; under zeros what concerns everybody.
+
+    ``tables``: (table, root, number of rows) of each table that the block changed. ``marks``: (8 bytes to search by,
+    a number below 2^24), which the index finds again with the height. ``retirement``: the evidence for the records that
+    the block retired. ``certificate``: its finalisation, where the proof of a retirement needs it.
     """
 
     height: int
@@ -112,6 +127,11 @@ class History:
     rules: Mapping[int, str]
     entries: Mapping[bytes, Sequence[Value]]
     rows: Sequence[RowVersion]
+    header: bytes = b""
+    tables: Sequence[tuple[int, bytes, int]] = ()
+    marks: Sequence[tuple[bytes, int]] = ()
+    retirement: bytes = b""
+    certificate: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,3 +210,38 @@ class OutcomesAnswer(Reply):
 
     height: int
     lines: tuple[OutcomeLine | None, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Retirement:
+    """The retention period in business days (0: for ever), the last block that retired records (0: none), and the time
+    of the newest block."""
+
+    days: int
+    height: int
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class RetiredPart(Reply):
+    """A part of the proof of a retired record (``ledger/record_proof.py``). ``next`` is 0 in the last one."""
+
+    commitment: bytes
+    headers: Annotated[tuple[bytes, ...], within(1, 1_024)]
+    certificate: bytes
+    rows: Annotated[tuple[tuple[Value, ...], ...], within(1, MAX_PART_ROWS)]
+    next: int
+
+
+def turns_needed(parts: Sequence[RetiredPart]) -> int:
+    """Return how many validator-set proofs, from epoch 2 on, these parts need."""
+    headers = [Header.of(decode(part.headers[-1], limit_bytes=_MAX_HEADER_BYTES, what="header")) for part in parts]
+    return max(0, *(header.epoch - 1 for header in headers))
+
+
+def encode_record_proof(
+    identifier: bytes, genesis: bytes, turns: Sequence[bytes], parts: Sequence[RetiredPart]
+) -> bytes:
+    """Return the file that proves a retired record. Turns that it does not need are left out."""
+    values = tuple((part.commitment, part.headers, part.certificate, part.rows) for part in parts)
+    return encode((1, "record", identifier, genesis, tuple(turns[: turns_needed(parts)]), values))

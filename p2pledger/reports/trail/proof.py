@@ -22,15 +22,18 @@ inside a block. That takes all blocks. The sum finds damage; a forger can write 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from hashlib import sha256
+from itertools import islice
 from typing import IO, Final
 
 from p2pledger import core
 from p2pledger.ledger import proofs
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.finality import Finality, FinalityProof, check_finality, turn_of
+from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.finality import Finality, FinalityProof, Turn, check_finality, turn_of
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import Refused
@@ -40,9 +43,12 @@ from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.reports.period import reading_at
+from p2pledger.reports.trail.indexed import indexed_evidence, is_indexed, marked_heights
 from p2pledger.reports.trail.replay import Replayed, evidence_of, replay
 from p2pledger.reports.trail.steps import Evidence, Executed, Step, Witness, step_of
 from p2pledger.reports.trail.subject import BOOKKEEPING, KINDS, Subject, subject_of
+from p2pledger.reports.trail.trees import NotRebuilt, Trees
 from p2pledger.server.index.past import Past
 
 __all__ = [
@@ -60,6 +66,8 @@ _MOST_RECORD_BYTES: Final = 256 * 1024 * 1024
 _MOST_ITEMS: Final = 1 << 22
 _Record = tuple[Value, ...]
 _Place = tuple[int, bytes]
+_Prover = Callable[[int, bytes], bytes]
+"""Returns the proof of a row of one state, by its table and key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +136,19 @@ def provable_height(past: Past) -> int:
     return next((height - 1 for height in range(past.finals.newest(), 0, -1) if _certificate(past, height)), 0)
 
 
+def proved_period(past: Past, read: Reading, subject: Subject, after: int = 0) -> tuple[Reading, int]:
+    """Return the reading and the height ``after`` for ``records_of``, which needs a header for each block.
+
+    An instruction's period begins with its first step, and ends before its retirement.
+    """
+    if subject.last_height:
+        read = reading_at(past, subject.last_height, read.scope)
+    after = min(after, read.place.height)
+    if subject.kind == "instruction" and is_indexed(past, subject, after):
+        after = min(marked_heights(past.index, subject, after, read.place.height), default=after + 1) - 1
+    return read, after
+
+
 def records_of(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterator[_Record]:
     """The proof of the trail above height ``after``, up to the reading's, which is at most ``provable_height``.
 
@@ -138,6 +159,55 @@ def records_of(past: Past, read: Reading, subject: Subject, after: int = 0) -> I
         hint = "Ask an auditor or a node's operator, or prove a holding: p2pledger proof holdings"
         raise InvalidInput("only who may read everything gets this proof", why=why, hint=hint, code="not_entitled")
     yield "trail", _FORMAT, subject.kind, subject.name, subject.marks, tuple(sorted(subject.holdings))
+    done = 0
+    if is_indexed(past, subject, after):
+        with suppress(NotRebuilt):
+            for record in _indexed_records(past, read, subject, after):
+                yield record
+                done += 1
+            return
+    yield from islice(_replayed_records(past, read, subject, after), done, None)  # Both give the same records.
+
+
+def _indexed_records(past: Past, read: Reading, subject: Subject, after: int) -> Iterator[_Record]:
+    last, index, turns, followed = read.place.height, past.index, past.turns(), set[_Place]()
+    steps, trees = indexed_evidence(past, read, subject, after), Trees(index, after, last)
+    evidence = next(steps, None)
+    for height in range(after + 1, past.finals.newest() + 1):
+        header = past.header(height)
+        yield "header", header.values()
+        if evidence and evidence.header.height == height - 1:
+            followed.update(place for place in evidence.changed if subject.is_in(place[1]))
+            leaves = core.receipts(*index.receipts(height - 1)[:2]) if evidence.transactions else []
+            yield _step_record(evidence, subject, leaves, *(partial(trees.prove, height - back) for back in (2, 1)))
+            evidence = next(steps, None)
+        if height == last + 1:
+            provers = partial(trees.prove, after), partial(trees.prove, last)
+            yield from _closing_records(subject, index.at(last), followed, *provers)
+        if height > last and (certificate := _certificate(past, height)):
+            if len(turns) < header.epoch - 1:
+                break
+            yield _final_record(past, header, turns, certificate)
+            return
+    raise NotRebuilt  # Executing the blocks gives the missing proofs of validators.
+
+
+def _closing_records(
+    subject: Subject, state: Readable, followed: set[_Place], opening: _Prover, closing: _Prover
+) -> Iterator[_Record]:
+    witness = Witness(state.get)
+    subject_of(Books(witness), subject.kind, subject.marks)
+    yield "close", _prove(closing, witness)
+    for place in sorted(followed):
+        yield "ends", opening(*place), closing(*place)
+
+
+def _final_record(past: Past, header: Header, turns: Sequence[Turn], certificate: bytes) -> _Record:
+    needed = tuple(turns[: max(0, header.epoch - 1)])
+    return "final", FinalityProof(past.genesis.encode(), needed, (header.encode(),), certificate).encode()
+
+
+def _replayed_records(past: Past, read: Reading, subject: Subject, after: int) -> Iterator[_Record]:
     last, turns, followed = read.place.height, past.turns(), set[_Place]()
     opening: core.Version | None = None
     below: Replayed | None = None
@@ -151,36 +221,37 @@ def records_of(past: Past, read: Reading, subject: Subject, after: int = 0) -> I
         opening = block.before if opening is None else opening
         if below is not None and (evidence := evidence_of(below, subject, read)):
             followed.update(place for place in evidence.changed if subject.is_in(place[1]))
-            yield _step_record(below, evidence, subject)
+            leaves = [receipt.encode() for receipt in below.outcome.receipts()] if evidence.transactions else []
+            yield _step_record(evidence, subject, leaves, *map(_prover, (below.before, block.before)))
         below = block if header.height <= last else None
         if header.height == last + 1:
-            closing = Witness(block.before.get)
-            subject_of(Books(closing), subject.kind, subject.marks)
-            yield "close", _prove(block.before, closing)
-            for place in sorted(followed):
-                yield "ends", proofs.prove(opening, *place), proofs.prove(block.before, *place)
+            yield from _closing_records(subject, block.before, followed, _prover(opening), _prover(block.before))
         needed = max(0, header.epoch - 1)
         if header.height > last and len(turns) >= needed and (certificate := _certificate(past, header.height)):
-            proof = FinalityProof(past.genesis.encode(), tuple(turns[:needed]), (header.encode(),), certificate)
-            yield "final", proof.encode()
+            yield _final_record(past, header, turns, certificate)
             return
     what = f"this node lacks the certificates that prove height {last}"
     raise InvalidInput(what, hint="Take another node with --node", code="no_certificate")
 
 
-def _prove(version: core.Version, witness: Witness) -> tuple[bytes, ...]:
-    return tuple(proofs.prove(version, *place) for place in sorted(witness.seen))
+def _prover(version: core.Version) -> _Prover:
+    return partial(proofs.prove, version)
 
 
-def _step_record(block: Replayed, evidence: Evidence, subject: Subject) -> _Record:
+def _prove(prover: _Prover, witness: Witness) -> tuple[bytes, ...]:
+    return tuple(prover(*place) for place in sorted(witness.seen))
+
+
+def _step_record(
+    evidence: Evidence, subject: Subject, leaves: Sequence[bytes], before: _Prover, after: _Prover
+) -> _Record:
     _checked_step(evidence, subject)  # The witnesses learn which rows a checker will read.
-    leaves = [receipt.encode() for receipt in block.outcome.receipts()] if evidence.transactions else []
     transactions = tuple(
         (each.index, each.signed, leaves[each.index], tuple(core.merkle_proof(leaves, each.index)))
         for each in evidence.transactions
     )
     changed = tuple((int(table), key) for table, key in evidence.changed)
-    rows = _prove(block.before, evidence.before), _prove(block.outcome.version, evidence.after)
+    rows = _prove(before, evidence.before), _prove(after, evidence.after)
     return "step", int(evidence.has_due_work), changed, len(leaves), transactions, *rows
 
 

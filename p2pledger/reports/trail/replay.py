@@ -1,31 +1,28 @@
-"""Executes a node's chain again from the genesis, and picks from each block what concerns a subject.
+"""Makes a trail from the index (``indexed.py``), or by executing a node's chain again.
 
-The index keeps old rows but not the tree above them, and a proof needs that tree. Executing again also means that a
-trail does not rest on the index: each state is compared with the root in the next header.
+Executing serves the whole life of a party or an instrument, and blocks that an earlier release has indexed. It compares
+each state with the root in the next header.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from p2pledger import core
-from p2pledger.ledger.books import Books, Written
+from p2pledger.ledger.books import Written
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.market.features.settlement.fees import hidden_legs
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
-from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.readers import TABLES, Tells
+from p2pledger.ledger.marks import retired_places
 from p2pledger.ledger.report import changed_rows, told
-from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome, execute_block
-from p2pledger.network import contents
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.reports.blocks import block_at
-from p2pledger.reports.trail.steps import Evidence, Executed, Step, Witness, step_of
-from p2pledger.reports.trail.subject import BOOKKEEPING, OF_INSTRUCTIONS, Subject
+from p2pledger.reports.trail.evidence import Candidates, Place, select_evidence
+from p2pledger.reports.trail.indexed import indexed_evidence, is_indexed
+from p2pledger.reports.trail.steps import Evidence, Step, step_of
+from p2pledger.reports.trail.subject import BOOKKEEPING, Subject
 from p2pledger.server.index.past import Past
 from p2pledger.storage.errors import DamagedStore
 
@@ -44,6 +41,9 @@ class Replayed:
 
 def trail(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterator[Step]:
     """The steps above height ``after``, as far as the reader may see them."""
+    if is_indexed(past, subject, after):
+        yield from map(step_of, indexed_evidence(past, read, subject, after))
+        return
     for block in replay(past, read.place.height, after):
         if block.header.height > after and (evidence := evidence_of(block, subject, read)):
             yield step_of(evidence)
@@ -65,43 +65,19 @@ def replay(past: Past, last: int, after: int = 0) -> Iterator[Replayed]:
 def evidence_of(block: Replayed, subject: Subject, read: Reading) -> Evidence | None:
     """None where nothing in the block concerns the subject, or nothing that the reader may see."""
     outcome = block.outcome
-    before, after = Books(block.before), Books(outcome.version)
-    changed = {
-        (row.table, row.key)
-        for row in changed_rows(block.before, outcome.version, without=BOOKKEEPING)
-        if subject.covers(row.table, row.key, before, after) and _may_read(read, row.table, row.key)
-    }
-    if not changed and not subject.is_in(*(batch.data for batch in block.batches)):
-        return None
-    causes = {index for index, item in told(outcome, block.batches) if _touches(item, subject, changed)}
-    everything = enumerate(batch.transaction(at) for batch in block.batches for at in range(batch.count))
-    transactions = tuple(
-        Executed(index, signed, outcome.receipt(index))
-        for index, signed in everything
-        if (index in causes or subject.is_in(signed)) and contents.concerns(read.scope, signed)
-    )
-    if not changed and not transactions:
-        return None
-    states = Witness(block.before.get), Witness(outcome.version.get)
-    return Evidence(block.header, *states, tuple(sorted(changed)), transactions, None in causes or not block.batches)
+
+    def causes(changed: Collection[Place]) -> set[int | None]:
+        found = {index for index, item in told(outcome, block.batches) if _touches(item, subject, changed)}
+        return found if set(changed).isdisjoint(retired_places(outcome)) else {*found, None}
+
+    rows = ((row.table, row.key) for row in changed_rows(block.before, outcome.version, without=BOOKKEEPING))
+    candidates = Candidates(block.header, block.batches, block.before, outcome.version, rows, causes, outcome.receipt)
+    return select_evidence(candidates, subject, read)
 
 
-def _touches(item: object, subject: Subject, changed: set[tuple[Table, bytes]]) -> bool:
+def _touches(item: object, subject: Subject, changed: Collection[Place]) -> bool:
     """Whether something that a rule did is about the subject, though its transaction may not name it."""
     if isinstance(item, Movement):
         references = item.source_spot.reference, item.target_spot.reference
         return subject.is_in(item.asset, item.source, item.target, *references)
     return isinstance(item, Written) and (item.table, item.key) in changed
-
-
-def _may_read(read: Reading, table: Table, key: bytes) -> bool:
-    if read.scope.reads_all:
-        return True
-    if table in OF_INSTRUCTIONS and (row := read.books.row(InstructionRow, key[:32])):
-        if table is Table.LEGS:
-            hidden = hidden_legs(read.scope, read.books, row, legs_of(read.books, key[:32]))
-            if int.from_bytes(key[32:], "big") in hidden:
-                return False
-        return concerns(read, key[:32], row)
-    # A row that is told to whoever can name it must not be listed.
-    return TABLES[table] is not Tells.NAMED and read.scope.may_read_row(table, key)

@@ -7,11 +7,13 @@ from dataclasses import fields, is_dataclass
 from enum import Enum
 from typing import Any, Final
 
-from p2pledger.ledger.books import Books
+from p2pledger import core
+from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
 from p2pledger.ledger.market.features.settlement.rows import Moment
-from p2pledger.ledger.tables import Holding, PartRow, Table
+from p2pledger.ledger.record_proof import ProvedRecord
+from p2pledger.ledger.tables import KEY_WIDTHS, Holding, PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
@@ -52,6 +54,38 @@ class Change:
     fields: tuple[FieldChange, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class RetiredField:
+    name: str
+    value: str
+
+
+@dataclass(frozen=True, slots=True)
+class RetiredLine:
+    """A row as it left the state in the block of ``height``. ``record`` is its kind, and ``of`` says which one."""
+
+    record: str
+    of: str
+    height: int
+    fields: tuple[RetiredField, ...]
+
+
+def retired_lines(found: ProvedRecord, names: Readable | None = None) -> list[RetiredLine]:
+    """Return the proved rows in words. Without the state ``names``, accounts are hexadecimal and amounts unscaled."""
+    lines = []
+    for row in found.rows:
+        before, after = (Books(names or core.empty_state(KEY_WIDTHS)) for _ in range(2))
+        before.write(row.table, row.key, None)
+        after.write(row.table, row.key, row.value)
+        try:
+            change = change_of(row.table, row.key, before, after)
+        except (AssertionError, ValueError, TypeError):  # A row of an unknown network, or of a later version.
+            change = Change(row.table.name.lower(), row.key.hex(), (FieldChange("bytes", "", row.value.hex()),))
+        values = tuple(RetiredField(each.field, each.after) for each in change.fields)
+        lines.append(RetiredLine(change.record, change.of, row.height, values))
+    return lines
+
+
 def account_text(books: Books, account: bytes) -> str:
     """A party's name; ``name/1a2b3c4d`` for another account of that party; else hexadecimal digits."""
     holder = holder_of(books, account)
@@ -80,6 +114,8 @@ def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
             texts = [_text(after, name, each, asset if name in _AMOUNTS else beside) for each in values]
             if any(texts):
                 changes.append(FieldChange(name.removesuffix("_ms"), *texts))
+    if table in (Table.INSTRUCTIONS, Table.LEGS) and new is None:
+        changes = [FieldChange("retired", "no", "yes")]
     if not changes and (old is None or new is None):
         changes.append(FieldChange("exists", "yes" if old else "no", "yes" if new else "no"))
     named = " ".join(_part_text(after, part) for part in parts)

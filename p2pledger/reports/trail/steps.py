@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
+from p2pledger.ledger.marks import is_bookkeeping
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Table
@@ -24,6 +25,9 @@ from p2pledger.reports.trail.rows import Change, account_text, change_of
 
 __all__ = ["Action", "Authority", "Evidence", "Executed", "Step", "Witness", "step_of"]
 
+_DEPENDANTS: Final = (Table.LEGS, Table.AFFIRMATIONS)
+"""Their rows retire with their instruction, which says it for all."""
+
 
 class _NotProvable(Exception):
     """A range of rows has no proof."""
@@ -37,6 +41,8 @@ class Witness:
         self.seen: set[tuple[int, bytes]] = set()
 
     def get(self, table: int, key: bytes) -> bytes | None:
+        if table == Table.SHARED and is_bookkeeping(table, key):
+            return None  # Such rows only word a refusal, and files of earlier releases do not prove them.
         self.seen.add((table, key))
         return self._get(table, key)
 
@@ -106,7 +112,9 @@ class Step:
 def step_of(evidence: Evidence) -> Step:
     header, before, after = evidence.header, Books(evidence.before), Books(evidence.after)
     actions = tuple(_action(each, before, after) for each in evidence.transactions)
-    changes = tuple(change_of(table, key, before, after) for table, key in evidence.changed)
+    gone = {key for table, key in evidence.changed if table is Table.INSTRUCTIONS and not after.read(table, key)}
+    shown = [(table, key) for table, key in evidence.changed if table not in _DEPENDANTS or key[:32] not in gone]
+    changes = tuple(change_of(table, key, before, after) for table, key in shown)
     return Step(header.height, header.time_ms, header.id, evidence.has_due_work, actions, changes)
 
 

@@ -3,38 +3,39 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
+from itertools import islice
 from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of, require_instruction
 from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.marks import BOOKKEEPING, OF_INSTRUCTIONS
+from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Asset, Party, Table, holding_key
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.text.display import plain_of
 from p2pledger.reports.names import find_assets, find_party
+from p2pledger.reports.period import reading_at
 from p2pledger.reports.successors import successors_of
 from p2pledger.reports.trail.rows import account_text
+from p2pledger.server.index.past import Past
+from p2pledger.server.index.retired import instructions_named
 
 __all__ = ["BOOKKEEPING", "KINDS", "OF_INSTRUCTIONS", "Subject", "find_subject", "subject_of"]
 
 KINDS: Final = ("instrument", "party", "instruction")
-BOOKKEEPING: Final = frozenset(
-    {
-        Table.REPLAY, Table.ENGINE, Table.DUE, Table.MATCHING, Table.LOOKALIKES, Table.HOLDER_SUMS,
-        Table.PARTY_ACCOUNTS, Table.PAYMENT_QUEUE, Table.ORDERS_OVER,
-    }
-)  # fmt: skip
-"""Queues and look-up tables, which only repeat other rows."""
-OF_INSTRUCTIONS: Final = (Table.INSTRUCTIONS, Table.LEGS, Table.AFFIRMATIONS)
-"""Their keys begin with an instruction."""
 _MOST_NAMED: Final = 5
+_MAX_CANDIDATES: Final = 2_000
+_MAX_SUGGESTED: Final = 20_000
+"""References among which the nearest one is looked for."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,13 +43,16 @@ class Subject:
     """``marks`` are the bytes that name it: an ISIN or asset, a party's accounts, an instruction with its match
     and its successors.
 
-    ``holdings``: the keys of those that an instruction moves.
+    ``holdings``: the keys of those that an instruction moves. ``entry_height``: when the first of its
+    instructions entered. ``last_height``: the last state that has it, if it has retired; else 0.
     """
 
     kind: str
     name: str
     marks: tuple[bytes, ...]
     holdings: frozenset[bytes] = frozenset()
+    entry_height: int = field(default=0, compare=False)
+    last_height: int = field(default=0, compare=False)
 
     def is_in(self, *parts: bytes | None) -> bool:
         """Whether any of these bytes name it."""
@@ -81,17 +85,17 @@ def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
     legs = [leg for each in family for leg in legs_of(books, each)]
     moved = frozenset(holding_key(leg.asset, side) for leg in legs for side in (leg.giver, leg.taker))
     pairs = [pair for each in family if (pair := principal_of(books, each)[1].pair)]
-    return Subject(kind, row.reference or key.hex(), (*family, *pairs), moved)
+    return Subject(kind, row.reference or key.hex(), (*family, *pairs), moved, row.entry.height)
 
 
-def find_subject(read: Reading, text: str, kind: str = "") -> Subject:
-    """What a user means, of one of ``KINDS`` or any.
+def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = None) -> Subject:
+    """What a user means, of one of ``KINDS`` or any. With ``past``, instructions are found by key, also retired ones.
 
     InvalidInput ``unknown_subject`` with the nearest name, ``ambiguous_subject``, or ``not_entitled``.
     """
     if kind not in ("", *KINDS):
         raise InvalidInput(f"{kind!r} is no kind of subject", hint=f"Write {' or '.join(KINDS)}", code="usage")
-    books, found, references = read.books, list[Subject](), set[str]()
+    books, found = read.books, list[Subject]()
     if kind in ("", "instrument"):
         with suppress(InvalidInput):
             found.append(subject_of(books, "instrument", [find_assets(books, text)]))
@@ -99,17 +103,14 @@ def find_subject(read: Reading, text: str, kind: str = "") -> Subject:
         with suppress(InvalidInput):
             found.append(subject_of(books, "party", read.accounts(find_party(books, text))))
     if kind in ("", "instruction"):
-        digits = text.lower() if re.fullmatch("[0-9a-fA-F]{4,64}", text) else "-"
-        for key, row in books.rows(InstructionRow):
-            if concerns(read, key, row):
-                references.add(row.reference)
-                if row.reference == text != "" or key.hex().startswith(digits):
-                    found.append(subject_of(books, "instruction", [key]))
+        found += _instructions(read, text, past)
     within = {mark for each in found for mark in each.marks[1:]}  # Successors may keep their trade's reference.
     found = [each for each in dict.fromkeys(found) if each.marks[0] not in within]
     if not found:
         assets = [asset_text(asset) for asset, _ in books.rows(Asset)]
         known = [*assets, *(each.partition("@")[0] for each in assets), *(row.name for _, row in books.rows(Party))]
+        rows = islice(books.rows(InstructionRow), _MAX_SUGGESTED) if kind in ("", "instruction") else ()
+        references = {row.reference for key, row in rows if concerns(read, key, row)}
         hint = meant(text, [*known, *references - {""}]) or "Give an ISIN, a party's name or an instruction's reference"
         what = f"there is no {kind or 'instrument, party or instruction'} {text!r} at height {read.place.height}"
         raise InvalidInput(what, hint=hint, code="unknown_subject")
@@ -120,3 +121,36 @@ def find_subject(read: Reading, text: str, kind: str = "") -> Subject:
     if found[0].kind == "party" and not read.scope.may_read(found[0].marks[0]):
         raise InvalidInput(str(read.scope.refusal(f"the trail of {text}")), code="not_entitled")
     return found[0]
+
+
+def _instructions(read: Reading, text: str, past: Past | None) -> list[Subject]:
+    """Return the instructions that a text names. Those in the state go before retired ones."""
+    height = read.place.height
+    named = dict(islice(instructions_named(past.index, text, height), _MAX_CANDIDATES)) if past else {}
+    if past is None or past.index.marked_from > 0:  # Earlier entries have no marks.
+        named |= dict.fromkeys(_in_state(read, text), height)
+    found = []
+    for key, last in named.items():
+        then = read if past is None or last == height else reading_at(past, last, read.scope)
+        if concerns(then, key, require_instruction(then.books, key)):
+            found.append(
+                subject_of(read.books, "instruction", [key]) if past is None else _whole(past, key, last, height)
+            )
+    return [each for each in found if each.marks[0] in named and named[each.marks[0]] == height] or found
+
+
+def _in_state(read: Reading, text: str) -> Iterator[bytes]:
+    if text:
+        yield from (key for key, row in read.rows_with(InstructionRow, text) if row.reference == text)
+    if re.fullmatch("[0-9a-fA-F]{4,64}", text):
+        rows = read.books.rows(InstructionRow, bytes.fromhex(text[: len(text) // 2 * 2]))
+        yield from (key for key, _ in rows if key.hex().startswith(text.lower()))
+
+
+def _whole(past: Past, key: bytes, last: int, height: int) -> Subject:
+    """Return an instruction's subject in the last state that has its match and its successors too."""
+    index = past.index
+    for at in (last, *sorted({at for _, at, _ in index.marks(key[:8]) if at < last}, reverse=True)):
+        with suppress(Refused):
+            return replace(subject_of(Books(index.at(at)), "instruction", [key]), last_height=at if at < height else 0)
+    raise Pruned(f"a part of instruction {key.hex()[:16]}", index.base + 1)

@@ -6,6 +6,8 @@ executes them again with the same core, and keeps what they did by account, by r
 
     follower.py    from the block log into the index
     past.py        the views of the market at any height
+    retired.py     finds retired records; record_proofs.py proves them
+    pruning.py     forgets old history
     service.py     answers clients, on a port of its own
     __main__.py    the process
     launcher.py    starts and restarts the process for a node

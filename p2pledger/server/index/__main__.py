@@ -25,6 +25,7 @@ from p2pledger.network.transport import Sessions
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.server.index.follower import Follower
+from p2pledger.server.index.pruning import prune_step
 from p2pledger.server.index.service import Service
 from p2pledger.storage.errors import DamagedStore
 from p2pledger.storage.final_blocks import Finals
@@ -73,6 +74,11 @@ async def _run(directory: Path) -> None:
             begun_s = trio.current_time()
             if follower.behind:
                 service.tell(await trio.to_thread.run_sync(follower.advance))
+            while config.index_keep_days and await trio.to_thread.run_sync(
+                prune_step, index, directory, config.index_keep_days
+            ):
+                if trio.current_time() - begun_s > _LONGEST_REST_S:
+                    break  # New blocks go first.
             if follower.behind < _MANY_BLOCKS:
                 took_s = trio.current_time() - begun_s
                 await trio.sleep(min(max(_LOOK_EVERY_S, _REST * took_s), _LONGEST_REST_S))

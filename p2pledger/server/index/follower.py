@@ -11,6 +11,7 @@ first block on. Beside a pruned store it begins with the snapshot that the store
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
@@ -22,6 +23,7 @@ from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
 from p2pledger.primitives.responses.history import History
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, ServerConfig
@@ -55,6 +57,8 @@ class Follower:
         self._spec, self._limits = Chainspec.of(genesis), limits_of(genesis.parameters)
         self._finals = finals
         self._index = index
+        self._awaits_certificate = True
+        """A block has retired records, or may have, and no later one has a finalisation in the index yet."""
         self._stand(genesis.block, genesis_state(genesis))
         self._begin()
 
@@ -81,12 +85,19 @@ class Follower:
         while self._block.height < newest and len(histories) < _MOST_BLOCKS and transactions < _MOST_TRANSACTIONS:
             before = self.version
             block, outcome, batches = self._execute_next()
-            histories.append(history_of(block, before, outcome, batches))
+            histories.append(self._certified(history_of(block, before, outcome, batches)))
             transactions += len(outcome)
         if histories:
             self._index.write(histories)
             self._keep_snapshot()
         return {account for history in histories for account in history.entries}
+
+    def _certified(self, history: History) -> History:
+        """Add the first finalisation above a retirement, so that its proof outlives the node's blocks."""
+        if self._awaits_certificate and (certificate := self._finals.certificate(VoteKind.FINALISE, history.id)):
+            history, self._awaits_certificate = replace(history, certificate=certificate), False
+        self._awaits_certificate |= bool(history.retirement)
+        return history
 
     def _execute_next(self) -> tuple[Block, Outcome, list[core.Columns]]:
         """The block above the newest one that was executed. NodeStopped where it does not fit what came out."""
@@ -126,7 +137,7 @@ class Follower:
     def _is_of_this_chain(self) -> bool:
         height = self._index.height
         anchor = self._finals.anchor()
-        if height < anchor or (self._index.base and not anchor):
+        if height < anchor or (self._index.base and not anchor and not self._index.is_pruned):
             return False  # The node has pruned what the index lacks, or has fetched all blocks anew.
         return height == 0 or self._finals.block_id(height) == self._index.block
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -15,19 +16,26 @@ from p2pledger.ledger.books import Readable
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.finality import Turn
 from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.ledger.market.conditions.parties import accounts_of
+from p2pledger.ledger.market.features.retention.views import MAY_HAVE_RETIRED
+from p2pledger.ledger.market.features.settlement.rows import participants_of, require_instruction
+from p2pledger.ledger.market.features.settlement.views import concerns, instruction
 from p2pledger.ledger.market.overview import views
+from p2pledger.ledger.market.reading.access import NoView, Reading, optional
 from p2pledger.ledger.market.reading.days import calendar_of, close_of
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.rules_in_force import rules_after
 from p2pledger.ledger.snapshot import import_chunks
-from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.codec import Value
-from p2pledger.primitives.responses.history import Moment
+from p2pledger.primitives.codec import Fields, Value, decode_own
+from p2pledger.primitives.responses.history import UNKNOWN_RECORDS, Moment
 from p2pledger.primitives.responses.storage import Pruned
+from p2pledger.primitives.responses.views import InstructionLine, InstructionList, pack
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
+from p2pledger.server.index.retired import instructions_named, last_height_of_view
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index_reader import IndexReader
@@ -37,6 +45,9 @@ __all__ = ["NotKept", "Past"]
 
 _NO_KEY: Final = bytes(32)
 """Of readers who show none."""
+_MAX_LINES: Final = 100
+_MAX_CANDIDATES: Final = 2_000
+"""Instructions of one reference that are looked at, the newest first."""
 _LAST_DAY: Final = day_of_text("9999-12-31")
 
 
@@ -103,13 +114,21 @@ class Past:
 
     @property
     def first_height(self) -> int:
-        """The oldest block that can be asked about. The state before it is known as well."""
+        """The oldest block whose transactions can be read. The state before it is known as well."""
         return max(self.finals.first(), self.index.base + 1)
 
     def require_state(self, height: int) -> None:
         """Pruned unless the state after this height, and all that happened since, is known here."""
-        if height + 1 < (first := self.first_height):
+        # Blocks of a migrated index have their headers in the block store only.
+        first = max(self.index.base + 1, min(self.finals.first(), self.index.marked_from + 1))
+        if height + 1 < first:
             raise Pruned(f"the past up to height {first - 1}", first)
+
+    def header(self, height: int) -> Header:
+        """Return the header of a final block, also if the node has pruned it. Pruned if the index lacks it too."""
+        if stored := self.index.header(height):
+            return Header.of(decode_own(stored[0], what="header"))
+        return (Block.decode(self.finals.block(height)) if height else self.genesis.block).header
 
     def replay_base(self, height: int) -> tuple[int, bytes, core.Version]:
         """Height, block and state from which blocks are executed again to reach a height. Pruned if there is none."""
@@ -151,7 +170,7 @@ class Past:
             if kind == "height":
                 is_above = number > newest
             elif self.finals.newest() > newest:
-                is_above = asked_ms >= Block.decode(self.finals.block(newest + 1)).header.time_ms
+                is_above = asked_ms >= self.header(newest + 1).time_ms
             else:  # The next block is still in the record log.
                 is_above = asked_ms >= (index.time_at(newest) or 0)
             if is_above:
@@ -169,19 +188,69 @@ class Past:
             raise NotKept(max(0, newest), f"height {height} is not in the index; the newest there is {newest}")
         self.require_state(height)
         if height < newest:  # Views judge by the rules of the next block.
-            rules = Block.decode(self.finals.block(height + 1)).header.protocol_version
+            rules = self.header(height + 1).protocol_version
             time_ms = self.index.time_at(height) or 0
         else:
-            header = (Block.decode(self.finals.block(height)) if height else self.genesis.block).header
+            header = self.header(height)
             rules, time_ms = rules_after(header, self.index.at(height), self._spec), header.time_ms
         return BlockContext(height, time_ms, self._spec, rules)
 
     def view(
         self, name: str, arguments: tuple[Value, ...], *, height: int, key: bytes = _NO_KEY, session: str = ""
     ) -> bytes:
-        """The bytes of the statement of a view (``overview/views.py``) about the state after the block of a height.
+        """The encoded response of a view (``overview/views.py``) about the state after the block of a height.
 
-        NotKept; NoView and PeerFault as views raise them.
+        A record that has retired by then is read from the last state that had it. NotKept; NoView and PeerFault as
+        views raise them.
         """
-        place = self.place(height)
-        return views.view(self.index.at(height), place, key, name, arguments, self.reader(key, session))
+        return self.view_at(name, arguments, height, self.reader(key, session))[1]
+
+    def view_at(self, name: str, arguments: tuple[Value, ...], height: int, scope: Reader) -> tuple[int, bytes]:
+        """Like ``view``, and also return the height of the state that answered."""
+        if name == "retired_instructions":
+            fields = Fields(arguments, what=f"view {name}", count=3)
+            text, party, by = fields.text("text", most=63), optional(fields, "party"), optional(fields, "by")
+            return height, pack(InstructionList(self.retired_instructions(text, height, scope, party, by), b""))
+
+        def respond(state: Readable, at: int = height) -> bytes:
+            return views.view(state, self.place(at), scope.key, name, arguments, scope)
+
+        try:
+            return height, respond(self.index.at(height))
+        except NoView as refusal:
+            last = self.last_height(refusal, height, respond)
+        return last, respond(self.index.at(last), last)
+
+    def last_height(self, refusal: NoView, height: int, respond: Callable[[Readable], object]) -> int:
+        """Return the last height with the retired record for which a view was refused. Else raise the refusal."""
+        if refusal.code not in UNKNOWN_RECORDS:
+            raise refusal
+        if (last := last_height_of_view(self.index, height, respond)) is not None:
+            return last
+        sentence, base = refusal.sentence.removesuffix(MAY_HAVE_RETIRED), self.index.base
+        if base and sentence != refusal.sentence:
+            sentence += f". It may have retired up to height {base}, where this index begins"
+        raise NoView(refusal.code, sentence)
+
+    def retired_instructions(
+        self, text: str, height: int, scope: Reader, party: bytes = b"", by: bytes = b""
+    ) -> tuple[InstructionLine, ...]:
+        """Return up to 100 instructions that have retired by a height, with this reference or these first digits.
+
+        ``party`` and ``by`` select as in the view ``instruction_list``.
+        """
+        self.place(height)
+        lines: list[InstructionLine] = []
+        for key, last in islice(instructions_named(self.index, text, height), _MAX_CANDIDATES):
+            read = Reading(self.index.at(last), self.place(last), scope.key, scope)
+            row = require_instruction(read.books, key)
+            if last == height or not concerns(read, key, row):
+                continue
+            sides = {row.by, row.counterparty, *(account for account, _ in participants_of(read.books, key))}
+            if (not by or row.by in (by, *accounts_of(read.books, by))) and (
+                not party or sides & {party, *accounts_of(read.books, party)}
+            ):
+                lines.append(instruction(read, Fields((key,), what="instruction", count=1)).line)
+                if len(lines) == _MAX_LINES:
+                    break
+        return tuple(lines)

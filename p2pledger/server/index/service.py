@@ -22,10 +22,10 @@ import trio
 from p2pledger.ledger.books import Readable, validators_in_force
 from p2pledger.ledger.market.reading.access import NoView
 from p2pledger.ledger.market.reading.readers import NotEntitled
+from p2pledger.ledger.tables import PART_KEY_WIDTH
 from p2pledger.network.admission import Admission
 from p2pledger.network.effects import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
 from p2pledger.network.queries import OF_ANY_STATE, answer_about, or_failed
-from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, Query, decode_message
 from p2pledger.primitives.codec import U64_MAX, Fields, Value
@@ -40,11 +40,13 @@ from p2pledger.primitives.responses.history import (
     OutcomeLine,
     OutcomesAnswer,
     Position,
+    RetiredPart,
 )
 from p2pledger.primitives.responses.queries import Reply, ViewAnswer
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.server.index.follower import Follower
 from p2pledger.server.index.past import NotKept, Past
+from p2pledger.server.index.record_proofs import part_of
 from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import Index
 
@@ -230,25 +232,38 @@ class Service:
         past, key, session = self._past, reader.node_key, reader.name
         try:
             past.place(height)
-            root = self._root_after(height)
             if query.kind != "view":
                 state = _State(height, self._index.at(height))
-                return answer_about(state, root, query, past.reader(key, session))
+                return answer_about(state, self._root_after(height), query, past.reader(key, session))
             fields = Fields(query.arguments, what="query view", count=2)
             name, arguments = fields.text("name", most=64), fields.array("arguments", most=_MOST_ARGUMENTS)
-            statement = past.view(name, arguments, height=height, key=key, session=session)
-            return Answer(0, "", ViewAnswer(height, root, statement).values())
+            height, statement = past.view_at(name, arguments, height, past.reader(key, session))
+            return Answer(0, "", ViewAnswer(height, self._root_after(height), statement).values())
         except NotKept as error:
             return Answer(0, "unknown_height", (str(error),))
         except NoView as refusal:
             return Answer(0, refusal.code, (str(refusal),))
+
+    async def _retired(self, reader: Identity, fields: Fields) -> RetiredPart:
+        identifier, number = fields.binary("identifier", most=PART_KEY_WIDTH), fields.integer("part", most=2**32)
+        scope = self._past.reader(reader.node_key, reader.name)
+        until = trio.current_time() + _PATIENCE_S
+        while True:
+            try:
+                return await trio.to_thread.run_sync(
+                    part_of, self._past, scope, identifier, number, limiter=self._workers
+                )
+            except NoView as refusal:
+                if refusal.code != "not_ready" or trio.current_time() > until:
+                    raise _NoAnswer(refusal.code, str(refusal)) from None
+            await trio.sleep(_LOOK_EVERY_S)
 
     def _root_after(self, height: int) -> bytes:
         """The state root after a block. The next one has it in its header."""
         newest, version = self._follower.newest
         if newest == height:
             return version.root()
-        return Block.decode(self._finals.block(height + 1)).header.parent_state_root
+        return self._past.header(height + 1).parent_state_root
 
     async def _events(self, reader: Identity, fields: Fields) -> EventsAnswer:
         account, asset = fields.binary("account", 32), fields.binary("asset", most=16)
@@ -309,5 +324,6 @@ _KINDS: Final[dict[str, tuple[int, _Respond]]] = {
     "events": (7, Service._events),
     "moment": (3, Service._moment),
     "at": (3, Service._at),
+    "retired": (2, Service._retired),
 }
 """kind -> (number of arguments, the function)."""

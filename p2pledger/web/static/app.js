@@ -25,6 +25,7 @@ const PAGES = {
   instrument: "instrument",
   instruments: "instrument",
   contract: "contract",
+  record: "record",
   contracts: "contract",
   clearing: "clearing",
   order: "orders",

@@ -10,9 +10,10 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from p2pledger.ledger.books import Readable
+from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import View
+from p2pledger.ledger.market.features.retention.views import explained
 from p2pledger.ledger.market.overview import directory, holdings, settled, shortages, tasks
 from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader, Tells
@@ -80,3 +81,5 @@ def view(
         return pack(respond(Reading(version, place, reader, scope), fields))
     except NotEntitled as refusal:
         raise NoView("not_entitled", str(refusal)) from None
+    except NoView as refusal:
+        raise explained(refusal, Books(version), arguments) from None

@@ -20,10 +20,11 @@ export default async function ({ id, signal }) {
 
 const nameOf = (line) => line.reference || line.id.slice(0, 12);
 
-function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps }) {
+function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps, retired }) {
   const { line } = told;
   return [
     heading(t("instruction"), text(nameOf(line)), instructionState(line)),
+    retired && h("p", { class: "prose" }, t("instruction.retired"), " ", link(address("record", line.id), t("record"))),
     h("div", { class: "sections" },
       needsSomebody(line) && obstacle(told, why, sides, short),
       block(t("instruction.way"), [timeline(steps(told, reached, why)), block_steps.length > 0 && [h("h3", {}, t("instruction.block")), blockSteps(block_steps)]]),

@@ -2,6 +2,7 @@
 
 import { h } from "../dom.js";
 import { account, instruction, text } from "../links.js";
+import { retiredNote } from "../retired.js";
 import { empty, heading, mark, pages, section, table } from "../parts.js";
 import { instructionState } from "../states.js";
 import { language, said, t, time } from "../words.js";
@@ -50,5 +51,5 @@ export default async function ({ page, signal }) {
     section(t("desk.fails"), () => pages("exceptions"), instructionTable(title, mark("good", t("desk.no_fails"))), { wide: true, live: signal }),
     section(t("messages"), refusedMessages, messageTable, { wide: true, live: signal }),
   ];
-  return { title, body: [heading("", title), h("div", { class: "sections" }, await Promise.all(sections))] };
+  return { title, body: [heading("", title), page === "instructions" && await retiredNote(), h("div", { class: "sections" }, await Promise.all(sections))] };
 }

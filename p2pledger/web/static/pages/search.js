@@ -8,7 +8,7 @@ import { block, empty, heading } from "../parts.js";
 import { said, t } from "../words.js";
 
 /** Kind of what was found -> the page about it. */
-const PAGES = { party: "member", account: "member", instrument: "instrument", instruction: "instruction", transaction: "transaction", block: "block", order: "order", contract: "contract" };
+const PAGES = { party: "member", account: "member", instrument: "instrument", instruction: "instruction", transaction: "transaction", block: "block", order: "order", contract: "contract", record: "record" };
 
 export default async function ({ id, signal }) {
   const { lines, suggestions = [] } = await get("search", { text: id });

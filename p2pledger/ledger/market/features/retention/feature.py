@@ -8,11 +8,13 @@ from typing import Final
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.needed import FirstKept, Needed
 from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds, horizon_day
-from p2pledger.ledger.market.feature import LONG_AGO_MS, Feature, NotApplicable, Retention
+from p2pledger.ledger.market.feature import LONG_AGO_MS, Feature, NotApplicable, Retention, View
 from p2pledger.ledger.market.features.retention import instructions
 from p2pledger.ledger.market.features.retention.rows import PieceOf, Remnant, RetiredRoot, Sighting, Sweep, sighting_key
 from p2pledger.ledger.market.features.retention.survey import SURVEY, Survey
+from p2pledger.ledger.market.features.retention.views import retirement
 from p2pledger.ledger.market.holdings.packed import MAX_ENTRIES
+from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
 
@@ -62,7 +64,7 @@ RETENTION: Final = Feature(
     rows=(RetiredIds, Horizon, Sweep, Sighting, RetiredRoot, PieceOf, Remnant, Needed, FirstKept, Survey),
     rules={},
     scheduled_tasks={},
-    views=(),
+    views=(View("retirement", retirement, (), Tells.PUBLIC),),
     invariants=(check_pages,),
     encumbrancers=_NO_BUSINESS,
     tasks=_NO_BUSINESS,

@@ -1,0 +1,154 @@
+"""Marks: the keys by which the index finds the blocks that concern a record, without reading the others.
+
+A mark is 8 bytes and a number. The index stores it with the height (``storage/index.py``).
+
+    8 bytes                       number
+    of an instruction's id        0                   a scheduled task changed the instruction
+                                  1, 2, ...           this transaction of the block changed or named it
+                                  OWN_ROWS            its rows changed
+                                  IN_TABLE + table    a row of this table changed that names it
+    ``reference_mark``            3 bytes of the id   an instruction with this reference entered or retired
+    ``record_mark``               0                   the record retired
+
+Different keys may share 8 bytes, so a reader checks each find against the rows.
+"""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Iterable, Iterator, Sequence
+from hashlib import sha256
+from typing import Final
+
+from p2pledger import core
+from p2pledger.ledger import proofs
+from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.ledger.market.conditions.retired import RetiredIds
+from p2pledger.ledger.market.features.retention.feature import RETENTION
+from p2pledger.ledger.market.features.retention.rows import RetiredRoot
+from p2pledger.ledger.market.holdings.packed import Page
+from p2pledger.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, PartRow, Table
+from p2pledger.ledger.transition import Outcome
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.codec import decode_own, encode_own
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS
+
+Mark = tuple[bytes, int]
+Place = tuple[int, bytes]
+"""The table and key of a row."""
+
+IN_TABLE: Final = 0xFFFF00
+OWN_ROWS: Final = IN_TABLE + Table.INSTRUCTIONS
+BOOKKEEPING: Final = frozenset(
+    {
+        Table.REPLAY, Table.ENGINE, Table.DUE, Table.MATCHING, Table.LOOKALIKES, Table.HOLDER_SUMS,
+        Table.PARTY_ACCOUNTS, Table.PAYMENT_QUEUE, Table.ORDERS_OVER,
+    }
+)  # fmt: skip
+"""Queues and look-up tables, which only repeat other rows."""
+OF_INSTRUCTIONS: Final = (Table.INSTRUCTIONS, Table.LEGS, Table.AFFIRMATIONS)
+"""Their keys begin with an instruction."""
+UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
+"""Kinds of rows of SHARED that the index does not keep. Each retirement rewrites a whole page, and marks say more."""
+_BOOKKEEPING_KINDS: Final = frozenset(VIEW_INDEX_KINDS).union(
+    row.kind
+    for feature in FEATURES
+    for row in feature.rows
+    if issubclass(row, PartRow) and row.table is Table.SHARED and (feature is RETENTION or issubclass(row, Page))
+)
+_RECORDS: Final = tuple(
+    bytes([each.row.table]) + (each.row.prefix() if issubclass(each.row, PartRow) else b"") for each in RETENTIONS
+)
+"""How the leaves of records begin. Other retired rows are their dependants."""
+_UNSEARCHED: Final = frozenset({*BOOKKEEPING, *OF_INSTRUCTIONS, Table.HOLDINGS, Table.ENCUMBRANCES, Table.NATIVE})
+"""Tables that name no instruction, or whose keys follow from an instruction's legs."""
+_IDENTIFIER: Final = re.compile(b"(?=\xc4\x20(.{32}))", re.DOTALL)
+"""32 bytes in MessagePack."""
+_NOT_IN_STATE: Final = (Reason.RETIRED, Reason.UNKNOWN_INSTRUCTION)
+
+
+def is_bookkeeping(table: int, key: bytes) -> bool:
+    """Return whether a row only repeats or organises other rows, so that no trail shows it."""
+    return table in BOOKKEEPING or (table == Table.SHARED and key[0] in _BOOKKEEPING_KINDS)
+
+
+def is_record(table: int, key: bytes) -> bool:
+    """Return whether a row is of a kind that retires by itself, and not as the dependant of another."""
+    return (bytes([table]) + key).startswith(_RECORDS) and not is_bookkeeping(table, key)
+
+
+def name_of(key: bytes) -> bytes:
+    """Return the identifier in a record's key, without its kind and without zeros at the end."""
+    return (key[1:] if len(key) == PART_KEY_WIDTH else key).rstrip(b"\0")
+
+
+def record_mark(name: bytes) -> bytes:
+    """Return the mark of a retired record. Names may begin with an asset or a number, so they are hashed."""
+    return sha256(b"record" + name).digest()[:8]
+
+
+def reference_mark(reference: str) -> bytes:
+    return sha256(b"reference" + reference.encode(errors="replace")).digest()[:8]
+
+
+def retired_places(outcome: Outcome) -> list[Place]:
+    """Return the rows that a block retired, in the order of its commitment."""
+    return [(leaf[0], leaf[1 : 1 + KEY_WIDTHS[leaf[0]]]) for leaf in outcome.due.swept.retired]
+
+
+def record_marks(retired: Iterable[Place]) -> Iterator[Mark]:
+    """Yield a mark for each retired row by which a view may look for a record."""
+    for table, key in retired:
+        if table not in (Table.LEGS, Table.AFFIRMATIONS) and not is_bookkeeping(table, key):
+            yield record_mark(name_of(key)), 0
+
+
+def encode_retirement(version: core.Version, places: Sequence[Place]) -> bytes:
+    """Return the evidence that the index keeps of a retiring block: the proof of its commitment, and the keys."""
+    proof = proofs.prove(version, Table.SHARED, RetiredRoot.key())
+    return encode_own((proof, zlib.compress(encode_own(tuple(places)), 1)))
+
+
+def decode_retirement(data: bytes) -> tuple[bytes, Sequence[Place]]:
+    """Return the proof and the keys that ``encode_retirement`` was given."""
+    proof, places = decode_own(data, what="retirement")
+    return proof, decode_own(zlib.decompress(places), what="retirement")
+
+
+def row_marks(
+    table: int, changes: Iterable[tuple[bytes, bytes | None, bytes | None]], states: Sequence[core.Version]
+) -> Iterator[Mark]:
+    """Yield marks for the instructions that the changed rows of another table name, in their keys or values."""
+    if table in _UNSEARCHED:
+        return
+    for key, before, after in changes:
+        if not is_bookkeeping(table, key):
+            named = {key[at : at + 32] for at in range(min(len(key), len(key.rstrip(b"\0")) + 4) - 31)}
+            named.update(*(_IDENTIFIER.findall(row) for row in (before, after) if row))
+            yield from ((each[:8], IN_TABLE + table) for each in _instructions_among(named, states))
+
+
+def transaction_marks(
+    outcome: Outcome, batches: Sequence[core.Columns], states: Sequence[core.Version]
+) -> Iterator[Mark]:
+    """Yield marks for the instructions that transactions name, if they were refused or ran outside the bulk path."""
+    wanted, first = set(outcome.told), 0
+    if any(outcome.codes[::4]) or any(outcome.codes[1::4]):
+        wanted.update(index for index in range(len(outcome)) if outcome.codes[4 * index : 4 * index + 2] != b"\0\0")
+    for columns in batches if wanted else ():
+        for index in wanted.intersection(range(first, first + columns.count)):
+            data = columns.transaction(index - first)
+            named = _instructions_among(set(_IDENTIFIER.findall(data)), states)
+            if outcome.receipt(index).code in _NOT_IN_STATE:
+                operations = SignedTransaction.decode(data, limit_bytes=len(data)).transaction.operations
+                named += [getattr(each, "instruction", b"") for each in operations]
+            yield from ((each[:8], index + 1) for each in named if each)
+        first += columns.count
+
+
+def _instructions_among(identifiers: set[bytes], states: Sequence[core.Version]) -> list[bytes]:
+    if not any(state.has_any(Table.INSTRUCTIONS, identifiers) for state in states):
+        return []
+    return [each for each in identifiers if any(state.get(Table.INSTRUCTIONS, each) for state in states)]

@@ -1,0 +1,80 @@
+"""Selects from a block what concerns a subject, as far as the reader may see it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass
+
+from p2pledger import core
+from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.market.features.settlement.fees import hidden_legs
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.ledger.market.features.settlement.views import concerns
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.readers import TABLES, Tells
+from p2pledger.ledger.marks import OF_INSTRUCTIONS, is_bookkeeping
+from p2pledger.ledger.receipts import Receipt
+from p2pledger.ledger.tables import Table
+from p2pledger.network import contents
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.reports.trail.steps import Evidence, Executed, Witness
+from p2pledger.reports.trail.subject import Subject
+
+Place = tuple[Table, bytes]
+
+
+@dataclass(frozen=True, slots=True)
+class Candidates:
+    """A block with the states around it, and changed rows among which are all that concern the subject.
+
+    ``causes`` gets the selected rows. It returns the positions of the transactions that touched the subject, and None
+    for scheduled tasks. ``receipt`` returns the receipt at a position.
+    """
+
+    header: Header
+    batches: Sequence[core.Columns]
+    before: Readable
+    after: Readable
+    changed: Iterable[Place]
+    causes: Callable[[Collection[Place]], Collection[int | None]]
+    receipt: Callable[[int], Receipt]
+
+
+def select_evidence(block: Candidates, subject: Subject, read: Reading) -> Evidence | None:
+    """Return None if nothing in the block concerns the subject, or nothing that the reader may see."""
+    before, after = Books(block.before), Books(block.after)
+    changed = {
+        place
+        for place in block.changed
+        if not is_bookkeeping(*place) and subject.covers(*place, before, after) and _may_read(read, block, *place)
+    }
+    if not changed and not subject.is_in(*(batch.data for batch in block.batches)):
+        return None
+    causes = block.causes(changed)
+    everything = enumerate(batch.transaction(at) for batch in block.batches for at in range(batch.count))
+    transactions = tuple(
+        Executed(index, signed, block.receipt(index))
+        for index, signed in everything
+        if (index in causes or subject.is_in(signed)) and contents.concerns(read.scope, signed)
+    )
+    if not changed and not transactions:
+        return None
+    states = Witness(block.before.get), Witness(block.after.get)
+    return Evidence(block.header, *states, tuple(sorted(changed)), transactions, None in causes or not block.batches)
+
+
+def _may_read(read: Reading, block: Candidates, table: Table, key: bytes) -> bool:
+    if read.scope.reads_all:
+        return True
+    # An instruction that has retired by the end of the period is judged as this block saw it.
+    for state in (read.version, block.after, block.before) if table in OF_INSTRUCTIONS else ():
+        then = read if state is read.version else Reading(state, read.place, read.reader, read.scope)
+        if row := then.books.row(InstructionRow, key[:32]):
+            if table is Table.LEGS:
+                legs = legs_of(then.books, key[:32])
+                is_whole = len(legs) >= row.legs_there  # Else fees cannot be told from other legs.
+                if not is_whole or int.from_bytes(key[32:], "big") in hidden_legs(read.scope, then.books, row, legs):
+                    return False
+            return concerns(then, key[:32], row)
+    # A row that is told to whoever can name it must not be listed.
+    return TABLES[table] is not Tells.NAMED and read.scope.may_read_row(table, key)

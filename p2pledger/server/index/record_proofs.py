@@ -1,0 +1,135 @@
+"""Makes the parts of the proof of a retired record (``ledger/record_proof.py``), for readers who may see it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from p2pledger import core
+from p2pledger.ledger import marks
+from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.ledger.market.feature import NotApplicable
+from p2pledger.ledger.market.features.retention.rows import leaf_of
+from p2pledger.ledger.market.features.settlement.fees import hidden_legs
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
+from p2pledger.ledger.market.features.settlement.views import concerns
+from p2pledger.ledger.market.reading.access import NoView, Reading
+from p2pledger.ledger.market.reading.readers import Reader
+from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.responses.history import MAX_PART_ROWS, RetiredPart, encode_record_proof, turns_needed
+from p2pledger.server.index.past import Past
+from p2pledger.server.index.retired import belongs, record_named, retired_at
+
+_MAX_HEADERS: Final = 1_000
+"""Blocks above a retirement among which a finalisation is looked for."""
+_SIDES: Final = (
+    "account", "by", "counterparty", "payer", "payee", "debtor", "creditor", "buyer", "seller", "lender", "borrower"
+)  # fmt: skip
+"""The fields by which rows name their parties."""
+
+
+def record_proof(past: Past, scope: Reader, identifier: bytes) -> bytes:
+    """Return the file that proves a retired record. Raises NoView ``no_turns``, and the errors of ``part_of``."""
+    parts = [part_of(past, scope, identifier, 0)]
+    while parts[-1].next:
+        parts.append(part_of(past, scope, identifier, len(parts)))
+    if len(turns := past.finals.turns()) < turns_needed(parts):
+        raise NoView("no_turns", f"this node cannot prove the validators of epoch {len(turns) + 2} yet")
+    return encode_record_proof(identifier, past.genesis.encode(), turns, parts)
+
+
+def part_of(past: Past, scope: Reader, identifier: bytes, number: int) -> RetiredPart:
+    """Return a part of a record's proof, counted from 0.
+
+    Raises NoView ``unknown_record``, ``wrong_engine`` or ``not_ready``, and NotEntitled.
+    """
+    index = past.index
+    if past.genesis.engine != "simplex":
+        raise NoView("wrong_engine", f"under {past.genesis.engine} nobody signs that a block is final")
+    found = record_named(index, identifier, index.height)
+    if found is None:
+        since = f" above height {index.base}, where this index begins" if index.base else ""
+        raise NoView("unknown_record", f"no record {identifier.hex()} has retired{since}")
+    parts = list(islice(_parts(past, scope, *found), number, number + 2))
+    if not parts:
+        raise NoView("bad_arguments", f"the proof has no part {number}")
+    height, wanted = parts[0]
+    commitment, places = marks.decode_retirement(index.retirement(height))
+    leaves = [leaf_of(*place, index.row(*place, height - 1) or b"") for place in places]
+    rows = tuple((at, leaves[at], tuple(core.merkle_proof(leaves, at))) for at in wanted)
+    return RetiredPart(commitment, *_finality(past, height + 1), rows, number + 1 if parts[1:] else 0)
+
+
+def may_read_record(past: Past, scope: Reader, identifier: bytes, height: int) -> bool:
+    """Return whether a record with this identifier has retired by a height, and the reader may have its proof."""
+    found = record_named(past.index, identifier, height)
+    return found is not None and _may_read(_reading(past, scope, found[1][0] - 1), found[0])
+
+
+def _reading(past: Past, scope: Reader, height: int) -> Reading:
+    return Reading(past.index.at(height), past.place(height), scope.key, scope)
+
+
+def _parts(past: Past, scope: Reader, place: marks.Place, heights: range) -> Iterator[tuple[int, list[int]]]:
+    """Yield the height of each part, and the positions of its rows among those that this block retired."""
+    read = _reading(past, scope, heights[0] - 1)
+    if not _may_read(read, place):
+        raise scope.refusal(f"the proof of record {marks.name_of(place[1]).hex()[:16]}")
+    names, all_heights = [marks.name_of(place[1])], set(heights)
+    if place[0] == Table.INSTRUCTIONS and (pair := require_instruction(read.books, place[1]).pair):
+        if read.books.row(InstructionRow, pair) is not None and _may_read(read, (place[0], pair)):
+            names.append(marks.name_of(pair))
+    if place[0] == Table.INSTRUCTIONS:  # Legs may leave before their instruction, or after it.
+        all_heights.update(at for name in names for _, at, _ in past.index.marks(name[:8]))
+    for height in sorted(all_heights):
+        wanted = [
+            at
+            for at, (table, key) in enumerate(retired_at(past.index, height))
+            if any(belongs(key, name) for name in names) and not marks.is_bookkeeping(table, key)
+            if scope.reads_all
+            or (table, key) == place
+            or (place[0] == Table.INSTRUCTIONS and _is_own(table, key, names))
+        ]
+        for start in range(0, len(wanted), MAX_PART_ROWS):
+            yield height, wanted[start : start + MAX_PART_ROWS]
+
+
+def _is_own(table: int, key: bytes, names: list[bytes]) -> bool:
+    return table in marks.OF_INSTRUCTIONS and key.startswith(tuple(names))
+
+
+def _may_read(read: Reading, place: marks.Place) -> bool:
+    """The row of an instruction has a digest of all legs, from which hidden fees could be guessed."""
+    scope, books, (table, key) = read.scope, read.books, place
+    if scope.reads_all:
+        return True
+    kind = next(
+        each.row
+        for each in RETENTIONS
+        if each.row.table == table and (not issubclass(each.row, PartRow) or each.row.kind == key[0])
+    )
+    row = books.row(kind, key)
+    if isinstance(row, InstructionRow):
+        pair = books.row(InstructionRow, row.pair) if row.pair else None
+        sides = [(key, row), *([(row.pair, pair)] if pair else [])]
+        has_hidden = any(hidden_legs(scope, books, each, legs_of(books, name)) for name, each in sides)
+        return concerns(read, key, row) and not has_hidden
+    events = [each for one in FEATURES if not isinstance(one.statement, NotApplicable) for each in one.statement]
+    accounts = [account for each in events if each.row is kind for account in each.accounts(books, key, row)]
+    accounts += [getattr(row, name, b"") for name in _SIDES]
+    return scope.may_read_row(table, key) or scope.may_read_any(
+        account for account in accounts if isinstance(account, bytes) and len(account) == 32
+    )
+
+
+def _finality(past: Past, height: int) -> tuple[tuple[bytes, ...], bytes]:
+    """Return the headers from a height up to one with a finalisation, and that finalisation."""
+    headers = []
+    for above in range(height, min(max(past.index.height, past.finals.newest()), height + _MAX_HEADERS) + 1):
+        header, stored = past.header(above), past.index.header(above)
+        headers.append(header.encode())
+        if certificate := (stored and stored[1]) or past.finals.certificate(VoteKind.FINALISE, header.id):
+            return tuple(headers), certificate
+    raise NoView("not_ready", f"no block above height {height - 1} has a finalisation here yet: ask again")

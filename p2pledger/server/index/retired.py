@@ -1,0 +1,115 @@
+"""Finds retired records in the index, by their marks (``ledger/marks.py``).
+
+A view of a retired record is the same view on the last state that had the whole record.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from itertools import groupby
+from operator import itemgetter
+from typing import Final
+
+from p2pledger.ledger import marks
+from p2pledger.ledger.books import Readable
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow
+from p2pledger.ledger.market.reading.access import NoView
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.responses.history import UNKNOWN_RECORDS
+from p2pledger.storage.index_reader import IndexReader
+
+_MAX_MISSING: Final = 8
+"""How many of the last rows that a view missed are looked for."""
+_SHORT_NAME_BYTES: Final = 16
+"""A shorter name is a number, which other keys may contain by chance."""
+
+
+class _Watched:
+    """A state that notes the rows that were asked for in vain."""
+
+    def __init__(self, state: Readable) -> None:
+        self._state, self.scan = state, state.scan
+        self.missing: list[marks.Place] = []
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        row = self._state.get(table, key)
+        if row is None:
+            self.missing = [(table, key), *self.missing[: _MAX_MISSING - 1]]
+        return row
+
+
+def last_height_of_view(index: IndexReader, height: int, respond: Callable[[Readable], object]) -> int | None:
+    """Return the last height with the retired record that a view misses at ``height``; None if none retired."""
+    state = _Watched(index.at(height))
+    try:
+        respond(state)
+    except NoView as refusal:
+        if refusal.code in UNKNOWN_RECORDS:
+            return next((heights[0] - 1 for at in state.missing if (heights := retirement_of(index, at, height))), None)
+    return None
+
+
+def retirement_of(index: IndexReader, place: marks.Place, height: int) -> range:
+    """Return the heights of the blocks that retired a row and its dependants, up to ``height``; empty if none did."""
+    name = marks.name_of(place[1])
+    for _, last, _ in reversed(index.marks(marks.record_mark(name))):
+        if last <= height and index.row(*place, last) is None and index.row(*place, last - 1) is not None:
+            first = last
+            while first - 1 > index.base and any(belongs(key, name) for _, key in retired_at(index, first - 1)):
+                first -= 1  # A large record leaves in parts.
+            return range(first, last + 1)
+    return range(0)
+
+
+def retired_at(index: IndexReader, height: int) -> list[marks.Place]:
+    """Return the rows that a block retired, in the order of its commitment."""
+    return list(marks.decode_retirement(data)[1]) if (data := index.retirement(height)) else []
+
+
+def belongs(key: bytes, name: bytes) -> bool:
+    """Return whether a key is that of the record with this name, or of a dependant."""
+    return name in key if len(name) >= _SHORT_NAME_BYTES else marks.name_of(key) == name
+
+
+def record_named(index: IndexReader, identifier: bytes, height: int) -> tuple[marks.Place, range] | None:
+    """Return the row of the newest retired record with this identifier, of any kind, and its ``retirement_of``."""
+    name = identifier.rstrip(b"\0")
+    for _, last, _ in reversed(index.marks(marks.record_mark(name))):
+        for place in retired_at(index, last) if last <= height else ():
+            if marks.name_of(place[1]) == name and marks.is_record(*place):
+                return place, retirement_of(index, place, last)
+    return None
+
+
+def instructions_named(index: IndexReader, text: str, height: int) -> Iterator[tuple[bytes, int]]:
+    """Yield the instructions with this reference or these first hexadecimal digits, the newest references first.
+
+    Each comes with the last height, up to ``height``, whose state has all of it.
+    """
+    seen: set[bytes] = set()
+    for key in _candidates(index, text, height):
+        if key not in seen:
+            seen.add(key)
+            if index.row(Table.INSTRUCTIONS, key, height) is not None:
+                yield key, height
+            elif heights := retirement_of(index, (Table.INSTRUCTIONS, key), height):
+                yield key, heights[0] - 1
+
+
+def _candidates(index: IndexReader, text: str, height: int) -> Iterator[bytes]:
+    def around(prefix: bytes, at: int) -> list[tuple[bytes, bytes]]:
+        return index.rows(Table.INSTRUCTIONS, at, prefix) + index.rows(Table.INSTRUCTIONS, at - 1, prefix)
+
+    for _, at, number in reversed(index.marks(marks.reference_mark(text))):
+        for key, row in around(number.to_bytes(3, "big"), at) if at <= height else ():
+            if InstructionRow.decode(row).reference == text:
+                yield key
+    if re.fullmatch("[0-9a-fA-F]{4,64}", text):
+        digits = text.lower()
+        found = index.marks(bytes.fromhex(digits[: min(16, len(digits) // 2 * 2)]))
+        for mark, places in groupby(found, itemgetter(0)):
+            if mark.hex().startswith(digits[:16]):
+                # Some marks are those of blocks after the retirement.
+                rows = next(filter(None, (around(mark, at) for _, at, _ in places if at <= height)), [])
+                yield from (key for key, _ in rows if key.hex().startswith(digits))
