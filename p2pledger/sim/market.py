@@ -93,6 +93,7 @@ class Market:
         """``interval_ms``: how often a block of a chain engine should come; ``depth``: its ``finality_depth``.
 
         ``business``: the genesis has the newest rules, and the members and the register of ``p2pledger.sim.business``.
+        In every third seed it also keeps finished records for one day only.
         """
         self._chance = chance
         self._engine = engine
@@ -127,7 +128,11 @@ class Market:
             self.genesis = replace(
                 self.genesis,
                 registers=(*self.genesis.registers, REGISTER),
-                parameters=replace(self.genesis.parameters, due_per_block=chance.choice(_DUE_PER_BLOCK)),
+                parameters=replace(
+                    self.genesis.parameters,
+                    due_per_block=chance.choice(_DUE_PER_BLOCK),
+                    retention_days=int(seed % 3 == 2),
+                ),
                 rules=NEWEST_RULES,
             ).check()
         self._accounts = {name: account_named(name) for name in names}

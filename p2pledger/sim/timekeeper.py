@@ -13,6 +13,7 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.market.holdings.due import DueKind, next_due_ms
+from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.reasons import Reason
@@ -55,8 +56,8 @@ class Timekeeper:
         for machine in self._world.machines.values():
             if machine.is_honest and machine.peer is not None and machine.peer.final_height > self._height:
                 self._state, self._height = machine.peer.final_version, machine.peer.final_height
-        due_ms = next_due_ms(self._state)
-        if self._pending is None and (due_ms is None or due_ms > self._now_ms):
+        due_ms, work_ms = next_due_ms(self._state), next_work_ms(self._state)
+        if self._pending is None and (work_ms is None or work_ms > self._now_ms):
             if not self._cues:
                 self.is_done = True
                 if due_ms is not None:

@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 
 from p2pledger.cli.measurement.sim import app
 from p2pledger.ledger.market import agenda
+from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.obligations import collection
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
@@ -62,6 +63,13 @@ def test_one_run_has_every_kind_of_business():
     faults, counts = audit(evidence, replay(evidence))
     assert not faults
     assert counts >= Counter(("trades", "penalties", "market claims", "defaults", "payments", "set-offs", "write-offs"))
+
+
+def test_the_books_agree_while_finished_records_retire():
+    evidence = sound(2)
+    assert not findings(evidence)
+    deleted = {(table, key[0]) for block in evidence.changes for table, key, value in block.rows if value is None}
+    assert (ContractRow.table, ContractRow.kind) in deleted
 
 
 def test_a_debt_that_falls_without_a_payment_is_found(monkeypatch):
