@@ -66,6 +66,13 @@ def _seizure(room: Room, **terms: object) -> orders.Order:
     return _order(room, orders.Power.FORCED_TRANSFER, account=ALICE, target=BOB, **terms)
 
 
+def _ended_escrow(room: Room) -> list[Operation]:
+    if room.escrows:
+        return [escrow.ReturnEscrow(room.escrows[0].id, BOB)]
+    made = escrow.OpenEscrow(ALICE, room.salt(), BOND, 1, BOB, after_height=1, expires_ms=room.now_ms + DAY_MS)
+    return [made, escrow.ReturnEscrow(made.id, BOB)]
+
+
 _DRAWS: dict[str, Draw] = {
     "operation appeal": lambda room: [
         made := _order(room, orders.Power.FREEZE, account=ALICE, appeal_until_ms=room.now_ms + DAY_MS),
@@ -124,12 +131,15 @@ _DRAWS: dict[str, Draw] = {
         _kinds(governance.CastVote),
     ),
     "reason proposal_closed": _kinds(governance.WithdrawProposal),
+    "reason retired": _ended_escrow,
+    "reason before_window": lambda room: [replace(_trade(room), trade_day=room.today - 100)],
     "reason beyond_powers": _kinds(governance.Decree),
 }
 """By the name in ``Tally.missing``. An operation that is not listed is simply drawn again and again."""
 _OWN_KIND = {f"operation {operation_name(kind)}": _kinds(kind) for kind in OPERATIONS.values()}
 _UNDER_SIMPLEX = ("operation set_validators", "operation report", "reason bad_evidence")
 _AFTER_UPGRADE = ("due work reindex_unmatched",)
+_WITH_RETENTION = ("reason retired", "reason before_window")
 GOALS = tuple(_DRAWS)
 
 
@@ -138,10 +148,11 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
     draw, dice = _DRAWS.get(goal) or _OWN_KIND.get(goal), SeededDice.of(0)
     engine, earlier_rules = "simplex" if goal in _UNDER_SIMPLEX else "pos", 4 if goal in _AFTER_UPGRADE else 0
     for _ in range(_STAGES if draw else 0):
-        walker = Walker.on(engine, dice, tally, earlier_rules, is_fast=is_fast)
+        retains = "genesis" if goal in _WITH_RETENTION else ""
+        walker = Walker.on(engine, dice, tally, earlier_rules, is_fast=is_fast, retains=retains)
         room = walker.room
         for step in range(1, _STEPS + 1):
-            pause_ms = DAY_MS * (step % 10 == 0 and goal.startswith("due work"))
+            pause_ms = DAY_MS * (step % 10 == 0 and (goal.startswith("due work") or bool(retains)))
             walker.send([room.transaction(draw(room))], room.moment_of_next_block() + pause_ms)
             walker.upgrade()
             if goal not in tally.missing() or goal.split()[-1] in {kind.name.lower() for kind in walker.stage.worked}:

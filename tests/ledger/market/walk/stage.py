@@ -13,6 +13,7 @@ calendars, a link. Versions never change, so that all walks begin with the same 
     what is locked settles as it was foretold when it was locked, unless an order of authority reaches it
     every asset adds up in every register, each out has its one in, native money adds up
     the independent books agree on who owes whom                                           (``books/auditor.py``)
+    retention changes no outcome, and no retired record is made again                      (``books/retirements.py``)
 
 A fast stage executes each block once, in the compiled core, and so leaves out the first two checks and the forecasts.
 """
@@ -43,8 +44,9 @@ from p2pledger.ledger.market.features.settlement.rows import (
     principal_of,
 )
 from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind, next_due_ms
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
+from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.report import ChangedRow, changed_rows
 from p2pledger.ledger.rule import BlockContext
@@ -81,6 +83,7 @@ from tests.ledger.market.market_world import (
 )
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk.books.auditor import Auditor
+from tests.ledger.market.walk.books.retirements import Retirements
 from tests.ledger.market.walk.credit import recount_credit
 from tests.ledger.market.walk.obligations import with_debts
 from tests.ledger.market.walk.ways import Act, Spot, spots, spots_after, trespasses
@@ -121,7 +124,7 @@ def _blank_key(name: str) -> Keypair:
 
 
 @cache
-def genesis(engine: str) -> Genesis:
+def genesis(engine: str, retention_days: int = 0) -> Genesis:
     members = {**ROLES, "giant": ("investor",), "keeper": (), WITHOUT_MONEY: ("investor",)}
     return Genesis(
         name="test securities market",
@@ -140,7 +143,10 @@ def genesis(engine: str) -> Genesis:
             least_fee=LEAST_FEE,
             due_per_block=40,
             difficulty_window=4,
+            retention_days=retention_days,
+            duplicate_window_days=5 * retention_days,
         ),
+        rules=NEWEST_RULES if retention_days else FIRST_RULES,
         money=tuple(Money(account(name), 10_000_000) for name in members if name != WITHOUT_MONEY),
         stakes=tuple(Stake(account("keeper"), STAKED, seat.key) for seat in SEATS) if engine == "pos" else (),
     ).check()
@@ -171,6 +177,7 @@ class Stage:
     """where all units lie"""
     is_fast: bool = False
     auditor: Auditor | None = None
+    retirements: Retirements | None = None
     earlier_rules: int = 0
     """the rules version until the stage is upgraded to that of its engine; 0 from then on"""
     mirrored: core.Version | None = None
@@ -178,8 +185,8 @@ class Stage:
     verifies_signatures: ClassVar[bool] = False
 
     @classmethod
-    def of(cls, engine: str) -> Stage:
-        made = genesis(engine)
+    def of(cls, engine: str, retention_days: int = 0) -> Stage:
+        made = genesis(engine, retention_days)
         version = genesis_state(made)
         return cls(made, version, copy_into(_reference, version), Chainspec.of(made), mirrored=version)
 
@@ -243,7 +250,7 @@ class Stage:
             is_sampled = self.blocks % _SAMPLE == 0
             if is_sampled or _used_bulk_path(outcome):
                 self._repeat(batches, at, outcome)
-            if transactions and (is_sampled or not outcome.due.cost):
+            if transactions and (is_sampled or not outcome.due.has_worked):
                 self._simulate(transactions[0][0], 0, columns, at, outcome)
             if len(transactions) > 1 and is_sampled:
                 self._simulate(transactions[-1][0], len(transactions) - 1, columns, at, outcome)
@@ -260,6 +267,11 @@ class Stage:
                 place = BlockContext(at.height, time_ms, self.spec, self.rules_version)
                 findings = auditor.findings(before, outcome, columns, [act.operation for act in acts], changed, place)
                 assert not findings, findings
+            if self.retirements:
+                sent = [operations for _, operations in transactions]
+                assert not (found := list(self.retirements.findings(before, outcome, sent, columns, at, self.spec))), (
+                    found
+                )
             self._look(before, acts, changed)
         return outcome
 
@@ -293,7 +305,7 @@ class Stage:
         state = self.version
         if index:
             state = execute_block(state, columns[:index], header=at, spec=self.spec).version
-            next_ms = next_due_ms(state)
+            next_ms = next_work_ms(state)
             if next_ms is not None and next_ms <= at.time_ms:  # ``simulate`` would run the tasks that are left over.
                 return
         said = simulate(
@@ -366,6 +378,8 @@ class Stage:
 
 def _used_bulk_path(outcome: Outcome) -> bool:
     """Return whether C rules executed a transaction or a task. Both cores run the same Python for all others."""
+    if outcome.due.swept.retired:
+        return True
     return len(outcome.told) < len(outcome) or any(isinstance(each, MovedInBulk) for each in outcome.due.told)
 
 
@@ -398,9 +412,9 @@ def crowd() -> list[str]:
 
 
 @cache
-def founded(engine: str, earlier_rules: int = 0) -> Stage:
+def founded(engine: str, earlier_rules: int = 0, retention_days: int = 0) -> Stage:
     """The market as every walk finds it. Nobody changes it: ``again`` gives a stage to walk on."""
-    stage = Stage.of(engine)
+    stage = Stage.of(engine, retention_days)
     stage.checked, stage.earlier_rules = False, earlier_rules
     security, money = AssetKind.SECURITY, AssetKind.MONEY
     bond, share, issuer = "Bond of the issuer", "Share of the issuer", account("issuer")

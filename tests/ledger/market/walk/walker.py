@@ -8,8 +8,13 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 
 from p2pledger.ledger import books
+from p2pledger.ledger.market.sweep import next_work_ms
+from p2pledger.ledger.parameters_in_force import parameters_in_force
 from p2pledger.primitives.schema.forms import Operation
+from tests.ledger.market.market_world import DAY_MS
+from tests.ledger.market.walk import retention
 from tests.ledger.market.walk.books.auditor import Auditor
+from tests.ledger.market.walk.books.retirements import Retirements
 from tests.ledger.market.walk.episodes import Episode, draw_episode
 from tests.ledger.market.walk.room import KINDS, MINUTE_MS, Dice, Room, SeededDice
 from tests.ledger.market.walk.stage import Stage, founded
@@ -19,6 +24,12 @@ LEG_STEPS = 500
 """Transactions of the seeded walk on one stage, before the next one begins."""
 LEGS = (("simplex", 0), ("pos", 0), ("pos", 4), ("simplex", 0), ("pos", 0))
 """The stages in turn: the engine, and the rules version before an upgrade in mid-leg (0: no upgrade)."""
+RETENTION = {1: "genesis", 2: "vote", 6: "vote", 9: "genesis"}
+"""How retention is switched on, by the last digit of a leg's number. The other legs keep their records."""
+_PAUSES_DAYS = (1, 35, 35, 70, 30, 7, 105)
+"""After the last business: past grace periods and expiries, a survey, the retention period and the duplicate window."""
+_MAX_CATCH_UP = 200
+"""Blocks after one such pause."""
 _MAX_FILL = 12
 """Transactions in a block."""
 _EPISODE_STEPS = 220
@@ -38,8 +49,13 @@ class Walker:
     tally: Tally = field(default_factory=Tally)
 
     @classmethod
-    def on(cls, engine: str, dice: Dice, tally: Tally, earlier_rules: int = 0, *, is_fast: bool = False) -> Walker:
-        stage = (founded(engine, earlier_rules) if earlier_rules else founded(engine)).again()
+    def on(
+        cls, engine: str, dice: Dice, tally: Tally, earlier_rules: int = 0, *, is_fast: bool = False, retains: str = ""
+    ) -> Walker:
+        """``retains``: whether retention is switched on by the "genesis" or by a "vote"."""
+        given = (earlier_rules, 1) if retains == "genesis" else (earlier_rules,) if earlier_rules else ()
+        stage = founded(engine, *given).again()
+        stage.retirements = Retirements(tally.others, stage.version) if retains else None
         stage.is_fast, stage.auditor = is_fast, Auditor(stage.version) if stage.rules_version >= 4 else None
         return cls(stage, Room(stage, dice), tally)
 
@@ -99,6 +115,31 @@ class Walker:
         self.tally.others["upgrades from rules version 4"] += bool(self.stage.earlier_rules)
         self.stage.earlier_rules = 0
 
+    def try_retention(self) -> None:
+        """Vote on retention, or sign a retired operation again; and ask the views."""
+        drawn = retention.draw(self.room)
+        self.tally.others["retired operations that were signed again"] += len(drawn) == 1
+        self.send([self.room.transaction(drawn)] if drawn else [], self.room.moment_of_next_block())
+        if self.room.one_in(4):
+            retention.ask_views(self.stage)
+
+    def wind_up(self) -> None:
+        """End the business, let all periods pass, and check that no finished row is left."""
+        stage, room = self.stage, self.room
+        for number, days in enumerate(_PAUSES_DAYS):
+            if number < 3 and (endings := list(retention.endings(room))):
+                self.send([room.transaction(each) for each in endings], room.now_ms)
+            self.send([], stage.now_ms + days * DAY_MS)
+            for _ in range(_MAX_CATCH_UP):
+                if (next_work_ms(stage.version) or 2**64) > stage.now_ms + 1:
+                    break
+                self.send([], stage.now_ms + 1)
+            if number % 2:
+                retention.ask_views(stage)
+        assert not (leaks := retention.leaks(stage)), f"finished rows stay in the state: {dict(leaks)}"
+        self.tally.others["legs that left no finished row"] += 1
+        self.tally.others["legs that left no open business either"] += not retention.open_business(stage.books)[0]
+
     def finish(self) -> None:
         """Adds everything up, and notes what the stage has counted."""
         stage, tally = self.stage, self.tally
@@ -115,6 +156,8 @@ class Walker:
         while True:
             if self.stage.auditor and last - self.tally.steps > _EPISODE_STEPS and room.one_in(40):
                 yield from self.play(draw_episode(room))
+            if self.stage.retirements and self.stage.rules_version >= 5 and room.one_in(10):
+                yield self.try_retention()
             match room.dice.below(20):
                 case 0 | 1:
                     yield self.be_careless()
@@ -131,7 +174,8 @@ class Walker:
 def walk_leg(seed: int, leg: int, steps: int, tally: Tally, *, is_fast: bool = False) -> None:
     """Walk on a fresh stage, with a generator of the leg's own, so that it can be repeated alone."""
     engine, earlier_rules = LEGS[leg % len(LEGS)]
-    walker = Walker.on(engine, SeededDice.of(seed + (leg << 64)), tally, earlier_rules, is_fast=is_fast)
+    dice, retains = SeededDice.of(seed + (leg << 64)), RETENTION.get(leg % 10, "")
+    walker = Walker.on(engine, dice, tally, earlier_rules, is_fast=is_fast, retains=retains)
     first, last = tally.steps, tally.steps + steps
     upgrade_at = first + 100 + walker.room.dice.below(200) if earlier_rules else last
     try:
@@ -141,6 +185,8 @@ def walk_leg(seed: int, leg: int, steps: int, tally: Tally, *, is_fast: bool = F
                     break
                 if tally.steps >= upgrade_at:
                     walker.upgrade()
+            if parameters_in_force(walker.stage.version).retention_days:
+                walker.wind_up()
             walker.finish()
     except Exception as error:
         error.add_note(f"At height {walker.stage.height}. To repeat it: {command(seed, leg, steps, is_fast=is_fast)}")

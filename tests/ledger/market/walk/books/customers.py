@@ -73,7 +73,7 @@ class Customers:
 
     def block(self, block: Block) -> Iterator[str]:
         for key, _, row in block.changed(ActionRow):
-            if row.status is ActionStatus.ANNOUNCED and row.terms.kind is not ActionKind.REDEMPTION:
+            if row and row.status is ActionStatus.ANNOUNCED and row.terms.kind is not ActionKind.REDEMPTION:
                 self.announced[key[1:33]] = row
             else:
                 self.announced.pop(key[1:33], None)

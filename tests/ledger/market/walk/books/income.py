@@ -129,6 +129,8 @@ class Income:
 
     def block(self, block: Block) -> Iterator[str]:
         for key, was, row in block.changed(ActionRow):
+            if row is None:  # It has retired. The books keep it, in case a trade still has a claim on it.
+                continue
             if was is None:
                 self.actions[key[1:33]] = Distribution(row)
             if row.status is ActionStatus.WITHDRAWN:

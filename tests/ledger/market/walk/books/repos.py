@@ -48,6 +48,7 @@ class Repos:
         was, now = (books.row(RepoRow, RepoRow.key(task.reference)) for books in (task.before, task.after))
         today, needs = task.time_ms // DAY_MS, Counter()
         partners = [task.after.row(RepoRow, RepoRow.key(now.paired_with))] if now.paired_with else []
+        partners = [each for each in partners if each is not None]  # It may have retired.
         for row in (now, *partners):
             needs.update(_deliveries(row, today))
         is_alone = not partners and not (was.is_running and (was.roll_to or was.rate_day))

@@ -1,0 +1,108 @@
+"""Retention changes no outcome, and a retired record is not made again.
+
+A *twin* executes the same blocks without retention. It must accept the same transactions, and have the same holdings
+and obligations after each block. It is given up when a salt is used again after the duplicate window, as is allowed.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+from p2pledger import core
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.market.features.governance.rows import ProposalRow
+from p2pledger.ledger.parameters_in_force import change_parameters, parameters_in_force
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.ledger.transition import Outcome, execute_block
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.market.actions import AnnounceAction
+from p2pledger.primitives.market.contracts import AgreeContract
+from p2pledger.primitives.market.escrow import OpenEscrow
+from p2pledger.primitives.market.governance import Decree, Propose
+from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.market.links import Cross
+from p2pledger.primitives.market.money import PayAcross
+from p2pledger.primitives.market.orders import Order
+from p2pledger.primitives.market.repos import OpenRepo
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+from p2pledger.primitives.schema.forms import Operation
+from tests.ledger.market.lifetimes import RETIRING, kind_of
+from tests.ledger.market.market_world import DAY_MS
+
+_RECORDED = Instruct | PayAcross | Cross | OpenEscrow | Order | AgreeContract | AnnounceAction | OpenRepo
+_OF_RETENTION = Reason.RETIRED, Reason.BEFORE_WINDOW, Reason.IDENTIFIER_USED
+_COMPARED = Table.HOLDINGS, Table.LOCKS, Table.ENCUMBRANCES, Table.OBLIGATIONS, Table.BENEFICIARIES
+
+
+@dataclass
+class Retirements:
+    """``retired`` has the operation that made each retired record, and the last day of its duplicate window."""
+
+    counts: Counter[str]
+    twin: core.Version | None
+    made: dict[bytes, Operation] = field(default_factory=dict)
+    retired: dict[bytes, tuple[Operation, int]] = field(default_factory=dict)
+
+    def findings(
+        self,
+        before: core.Version,
+        outcome: Outcome,
+        transactions: Sequence[Sequence[Operation]],
+        batches: Sequence[core.Columns],
+        at: Header,
+        spec: Chainspec,
+    ) -> Iterator[str]:
+        """Enter a block whose batches have one transaction each."""
+        today = at.time_ms // DAY_MS
+        for leaf in outcome.due.swept.retired:
+            self._note(leaf, today + parameters_in_force(before).duplicate_window_days)
+        succeeded = [each for at, listed in enumerate(transactions) if outcome.receipt(at).succeeded for each in listed]
+        for operation in succeeded:
+            if not isinstance(operation, _RECORDED | Propose | Decree):
+                continue
+            if operation.id in self.retired:
+                first, last_day = self.retired.pop(operation.id)
+                if today <= last_day or (operation == first and isinstance(operation, Instruct | OpenEscrow)):
+                    yield f"a retired record was made again: {operation}"
+                self.twin = None
+            self.made[operation.id] = operation
+        if self.twin is not None:
+            yield from self._compare(outcome, batches, at, spec)
+
+    def _note(self, leaf: bytes, last_day: int) -> None:
+        table = Table(leaf[0])
+        key, value = leaf[1 : 1 + table.key_width], leaf[1 + table.key_width :]
+        kind = kind_of(table, key)
+        if kind in RETIRING:
+            self.counts[f"retired: {kind.__name__}"] += 1
+            identifier = key[1:33] if issubclass(kind, PartRow) else key
+            identifier = ProposalRow.decode(value).line.id if kind is ProposalRow else identifier
+            if table is not Table.FAILS and identifier in self.made:
+                self.retired[identifier] = self.made.pop(identifier), last_day
+
+    def _compare(self, outcome: Outcome, batches: Sequence[core.Columns], at: Header, spec: Chainspec) -> Iterator[str]:
+        receipts = [(outcome.receipt(index), batch) for index, batch in enumerate(batches)]
+        kept = [
+            (receipt, batch)
+            for receipt, batch in receipts
+            if receipt.succeeded or (receipt.reason not in _OF_RETENTION and receipt.operation != WHOLE_TRANSACTION)
+        ]
+        if parameters_in_force(self.twin).retention_days:
+            with self.twin.branch() as branch:
+                books, place = Books(branch), BlockContext(at.height, at.time_ms, spec, at.protocol_version)
+                change_parameters(books, place, {"retention_days": 0, "duplicate_window_days": 0})
+                books.post(branch)
+                self.twin = branch.commit()
+        other = execute_block(self.twin, [batch for _, batch in kept], header=at, spec=spec)
+        self.twin = other.version
+        self.counts["blocks that a twin without retention repeated"] += 1
+        for index, (receipt, _) in enumerate(kept):
+            if receipt.succeeded != other.receipt(index).succeeded:
+                yield f"with retention {receipt.reason.title}, and without it {other.receipt(index).reason.title}"
+        for table in _COMPARED:
+            if other.version.table_root(table) != outcome.version.table_root(table):
+                yield f"{table.name} differs from that of the twin without retention"
