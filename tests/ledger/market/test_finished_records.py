@@ -38,7 +38,7 @@ from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.obligations import WriteOffObligation
 from p2pledger.primitives.market.orders import Appeal, Power
-from p2pledger.primitives.market.repos import RepoKind, RollRepo
+from p2pledger.primitives.market.repos import DeliverRepoPart, RepoKind, RollRepo
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.netting import CycleLegs, NettingMarket
 from p2pledger.primitives.text.dates import day_text
@@ -285,6 +285,18 @@ def test_a_rolled_pledge_keeps_the_row_under_which_its_collateral_lies(world):
     assert encumbrancer_of(world.books, Spot(Bucket.PLEDGED, made.id)).name == "repo"
     pause(world, 90, 1, 7)
     assert (count(world, RepoRow), world.holding("alice", BOND).locked) == (0, 0)
+
+
+def test_the_rest_of_a_partial_delivery_keeps_the_row_under_which_its_collateral_lies(world):
+    world.do([calendar(), test_repos.TERMS], "operator", "alice", "bob")
+    test_repos.publish(world, 0, "1")
+    identifier = test_repos.started(world, RepoKind.PLEDGED_REPO, end_day=TODAY + 1)
+    test_repos.spend(world)
+    test_repos.until(world, 1)
+    world.do([Issue(CASH, ALICE, 900), DeliverRepoPart(identifier, salt(), BOND, 10)], "icbc", "alice", "bob")
+    pause(world, 1, 7)
+    assert world.holding("alice", BOND).locked == 90
+    assert encumbrancer_of(world.books, Spot(Bucket.PLEDGED, identifier)).name == "repo"
 
 
 def test_a_salt_that_is_used_again_after_the_window_overwrites_no_running_repo(world):

@@ -20,37 +20,38 @@ from p2pledger.ledger.market.features.obligations.rows import DebtCause, OwedBy,
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.primitives.text.dates import DAY_MS
 
+_CAUSES: Final = (DebtCause.CONTRACT, DebtCause.COLLATERAL)
 _MAX_ASSETS: Final = 64
 """A contract stays while a side has debts in more assets than this, whatever caused them."""
 
 
-def _has_debts(books: Books, contract: bytes, debtor: bytes, creditor: bytes) -> bool:
-    """Return whether a side may owe the other one something from the close-out of a contract."""
+def _assets_owed(books: Books, debtor: bytes) -> list[bytes]:
+    """Return the assets in which an account has obligations, up to one beyond the limit."""
+    assets: list[bytes] = []
     after = None
-    for _ in range(_MAX_ASSETS + 1):
-        if (first := next(books.rows(OwedBy, OwedBy.prefix(debtor), after), None)) is None:
-            return False
-        asset = first[0][33:49]
-        for cause in (DebtCause.CONTRACT, DebtCause.COLLATERAL):
-            if obligation(books, obligation_id(debtor, creditor, asset, cause, contract)) is not None:
-                return True
-        after = OwedBy.key(debtor, asset, b"\xff" * 32)
-    return True
+    while len(assets) <= _MAX_ASSETS and (first := next(books.rows(OwedBy, OwedBy.prefix(debtor), after), None)):
+        assets.append(first[0][33:49])
+        after = OwedBy.key(debtor, assets[-1], b"\xff" * 32)
+    return assets
 
 
 def _contract_finished_ms(books: Books, key: bytes, row: ContractRow) -> int | None:
-    sides = row.terms.by, row.terms.other
-    if not row.ended_ms or _has_debts(books, key[1:33], *sides) or _has_debts(books, key[1:33], *sides[::-1]):
-        return None
-    return row.ended_ms
+    return row.ended_ms or None
 
 
 def _retire_contract(books: Books, place: BlockContext, key: bytes, row: ContractRow) -> int:
+    identifier, cost = key[1:33], 3
+    for side in (row.terms.by, row.terms.other):
+        assets = _assets_owed(books, side)
+        cost += len(assets)
+        debts = (obligation_id(side, row.other(side), each, cause, identifier) for each in assets for cause in _CAUSES)
+        if len(assets) > _MAX_ASSETS or any(obligation(books, each) is not None for each in debts):
+            return cost
     books.put(ContractRow, key, None)
     for side in (row.terms.by, row.terms.other):
-        books.put(ContractOf, ContractOf.key(side, key[1:33]), None)
-    remember(books, place, key[1:33])
-    return 3
+        books.put(ContractOf, ContractOf.key(side, identifier), None)
+    remember(books, place, identifier)
+    return cost
 
 
 def _oldest_needed(books: Books, key: bytes) -> PublishedValue | None:

@@ -15,19 +15,16 @@ from p2pledger.ledger.rule import BlockContext
 
 
 def _finished_ms(books: Books, key: bytes, row: RepoRow) -> int | None:
-    if row.is_open:
-        return None
-    # Its successors keep their collateral under its identifier, and regulatory orders find the pledge by its row.
-    if row.successors and row.pledged_under == row.id and not row.passes_title:
-        if any(each.pledged_under == row.id for each in repos_under(books, row.agreement)):
-            return None
-    return 0
+    return None if row.is_open else 0
 
 
 def _retire(books: Books, place: BlockContext, key: bytes, row: RepoRow) -> int:
-    books.put(RepoRow, key, None)
-    remember(books, place, row.id, row.start_day)
-    return 1
+    """A successor, or the rest of a partial delivery, pledges under this identifier. Orders find that by this row."""
+    others = repos_under(books, row.agreement) if row.pledged_under == row.id and not row.passes_title else []
+    if all(each.pledged_under != row.id for each in others):
+        books.put(RepoRow, key, None)
+        remember(books, place, row.id, row.start_day)
+    return 1 + len(others)
 
 
 def needs_of_debt(books: Books, place: BlockContext, key: bytes, row: DebtRow) -> Iterator[Need]:

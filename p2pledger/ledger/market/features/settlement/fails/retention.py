@@ -22,6 +22,8 @@ from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.names import asset_text
 
+_MAX_LEGS: Final = 256
+"""The survey does not read the legs of a larger instruction, which therefore holds back every asset."""
 _PRICED: Final = (PenaltyStatus.CHARGED, PenaltyStatus.LAPSED)
 
 
@@ -53,10 +55,12 @@ def needs_of_penalty(books: Books, place: BlockContext, key: bytes, row: Penalty
 def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> Iterator[Need]:
     """A cancelled one counts too: its allocations or novated sides have its dates, and the survey may be past them."""
     day = min(row.trade_day, row.settle_day)
-    if day < needed(books).limit_day and row.settlement is not Settlement.SETTLED:
-        if row.legs_there < row.leg_count and row.is_open:
-            yield Need(EVERY_SUBJECT, day)
-        yield from (Need(asset, day) for asset in dict.fromkeys(leg.asset for leg in legs_of(books, key)))
+    if day >= needed(books).limit_day or row.settlement is Settlement.SETTLED or not row.is_principal:
+        return
+    if row.legs_there > _MAX_LEGS or (row.legs_there < row.leg_count and row.is_open):
+        yield Need(EVERY_SUBJECT, day)
+    else:
+        yield from (Need(leg.asset, day) for leg in legs_of(books, key))
 
 
 def needs_of_late_leg(books: Books, place: BlockContext, key: bytes, row: LateLeg) -> Iterator[Need]:
