@@ -17,8 +17,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import fields
 from operator import itemgetter
-from typing import Final
+from struct import Struct
+from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.ledger import marks
@@ -32,7 +34,7 @@ from p2pledger.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.ledger.transition import Outcome
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.codec import Value
+from p2pledger.primitives.codec import Value, decode_own
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.responses.history import History, RowVersion
 
@@ -43,8 +45,18 @@ _DEALING: Final = 1
 _FREE: Final = int(Bucket.FREE)
 _OWNER: Final = Cause.OWNER.value
 _PAGE: Final = 10_000
+_MANY_ROWS: Final = 1_000
+"""The length of one scan."""
 _Change = tuple[bytes, bytes | None, bytes | None]
 """A key, and its row before and after a block."""
+_POSITIONS: Final = {field.name: at for at, field in enumerate(fields(InstructionRow), 1)}
+_BY, _COUNTERPARTY, _REFERENCE, _LOCKED = itemgetter("by", "counterparty", "reference", "irrevocable")(_POSITIONS)
+_PAIR: Final = _POSITIONS["pair"]
+_LEG_SIDES: Final = Struct("4x32s2x32s").unpack_from
+"""The two accounts with which the row of a leg begins."""
+_STANDING: Final = itemgetter(*itemgetter("processing", "matched", "settlement", "reason")(_POSITIONS))
+_STATUSES: Final[dict[tuple[Value, bool], str]] = {}
+"""The status of an instruction, by the few values that decide it."""
 _STATUS_EVENTS: Final = {
     each.row.table: each
     for feature in FEATURES
@@ -56,8 +68,8 @@ _STATUS_EVENTS: Final = {
 def first_history(block: Block, state: core.Version) -> History:
     """Return the rows of the state with which an index begins. It has no events."""
     changes = _changes(core.empty_state(KEY_WIDTHS), state)
-    named = ((key, InstructionRow.decode(row or b"")) for key, _, row in changes.get(Table.INSTRUCTIONS, ()))
-    found = sorted(mark for key, row in named for mark in _reference_marks(key, row.reference))
+    named = ((key, _fields(row or b"")[_REFERENCE]) for key, _, row in changes.get(Table.INSTRUCTIONS, ()))
+    found = sorted(mark for key, reference in named for mark in _reference_marks(key, reference))
     header, rows, tables = block.header, _rows(changes), _tables(changes, state)
     return History(block.height, block.id, header.time_ms, b"", b"", {}, {}, rows, header.encode(), tables, found)
 
@@ -104,9 +116,10 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
             key, old, new = change
             if new is None and (table, key) in gone:
                 if table == Table.INSTRUCTIONS:
-                    found.update(_reference_marks(key, InstructionRow.decode(old or b"").reference))
+                    found.update(_reference_marks(key, _fields(old or b"")[_REFERENCE]))
                 continue
-            reference, statuses, concerned = _dealing(_STATUS_EVENTS[Table(table)], change, *books)
+            said = _instruction(change, after) if table == Table.INSTRUCTIONS else None
+            reference, statuses, concerned = said or _dealing(_STATUS_EVENTS[Table(table)], change, *books)
             if old is None:
                 found.update(_reference_marks(key, reference))
             entry = (writers.get((table, key), 0), _DEALING, table, key, reference, *statuses)
@@ -175,3 +188,36 @@ def _dealing(events: StatusEvents, change: _Change, before: Books, after: Books)
             reference = getattr(decoded, "reference", "")
             concerned.update(events.accounts(books, change[0], decoded))
     return reference, statuses, concerned - {b""}
+
+
+def _fields(row: bytes) -> Any:
+    return decode_own(row, what="row")
+
+
+def _instruction(change: _Change, state: core.Version) -> tuple[str, list[str], set[bytes]] | None:
+    """Like ``_dealing`` for an ordinary instruction, without an object for each row. None for any other.
+
+    An instruction never loses an account, so the state after the block names them all.
+    """
+    key, old, new = change
+    if new is None:
+        return None
+    values = _fields(new)
+    legs = state.scan(Table.LEGS, key) or (values[_PAIR] and state.scan(Table.LEGS, values[_PAIR]))
+    participants = state.scan(Table.AFFIRMATIONS, key)
+    if not 0 < len(legs) < _MANY_ROWS or len(participants) >= _MANY_ROWS:
+        return None
+    statuses = [_status(old, _fields(old)) if old else "", _status(new, values)]
+    concerned = {values[_BY], values[_COUNTERPARTY]}
+    for each, _ in participants:
+        concerned.add(each[32:])
+    for _, leg in legs:
+        concerned.update(_LEG_SIDES(leg))
+    return values[_REFERENCE], statuses, concerned - {b""}
+
+
+def _status(row: bytes, values: Any) -> str:
+    standing = _STANDING(values), any(values[_LOCKED])
+    if standing not in _STATUSES:
+        _STATUSES[standing] = _STATUS_EVENTS[Table.INSTRUCTIONS].status(InstructionRow.decode(row))
+    return _STATUSES[standing]

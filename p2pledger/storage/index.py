@@ -218,7 +218,9 @@ class Index(IndexReader):
         def flush(table: int) -> int:
             segment, versions = segments.get(table, (table, 0))
             rows = sorted(waiting.pop(table, ()), key=itemgetter(0))
-            write.executemany(f"INSERT INTO rows VALUES ({segment}, ?, ?, ?)", rows)
+            # sqlite3 binds a bytearray or a number at once, and looks for an adapter for each bytes or None.
+            bound = [(bytearray(key), height, 0 if row is None else bytearray(row)) for key, height, row in rows]
+            write.executemany(f"INSERT INTO rows VALUES ({segment}, ?, ?, nullif(?, 0))", bound)
             write.execute("INSERT OR IGNORE INTO segments VALUES (?, ?, -1, 0)", (segment, table))
             write.execute("UPDATE segments SET versions = ? WHERE segment = ?", (versions + len(rows), segment))
             return segment
@@ -314,7 +316,7 @@ class Index(IndexReader):
                 # Behind all places of this list, and before those of the next.
                 end_bits = ((number + 1) << (16 - bits)) - 1
                 end = bisect_left(places, end_bits.to_bytes(2, "big") + b"\xff" * PLACE_BYTES, start)
-                rows.append((run, number, b"".join(places[start:end])))
+                rows.append((run, number, bytearray().join(places[start:end])))
                 start = end
             self._writer.executemany("INSERT INTO places VALUES (?, ?, ?)", rows)
 

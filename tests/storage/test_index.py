@@ -15,13 +15,17 @@ import pytest
 
 from p2pledger import core
 from p2pledger.ledger import queries
+from p2pledger.ledger.books import Books
 from p2pledger.ledger.history import first_history, history_of
+from p2pledger.ledger.market.features.settlement.feature import SETTLEMENT
 from p2pledger.ledger.tables import Holding, Table, holding_key
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.history import (
     ENTRY_KINDS,
+    VIEW_INDEX_KINDS,
+    VIEW_INDEX_TABLE,
     DealingEntry,
     DealingKind,
     History,
@@ -107,6 +111,7 @@ def test_every_row_at_every_height_is_that_of_the_state(chain: Chain, index: Ind
         past, state = index.at(height), chain.versions[height]
         for table in KEPT:
             rows = list(queries.rows(state, table))
+            rows = [row for row in rows if table != VIEW_INDEX_TABLE or row[0][0] not in VIEW_INDEX_KINDS]
             assert past.scan(table, limit=len(rows) + 1) == rows, (height, table)
         for key, row in queries.rows(state, Table.HOLDINGS):
             assert past.get(Table.HOLDINGS, key) == row
@@ -157,6 +162,23 @@ def test_dealings_are_told_to_those_whom_they_concern(chain: Chain, index: Index
                 assert last.get(place, entry.before) == entry.before, (entry, height)
                 last[place] = entry.after
     assert set(kinds) == set(DealingKind)
+
+
+def test_the_events_of_instructions_are_those_that_their_feature_declares(chain: Chain) -> None:
+    [declared], count = SETTLEMENT.statement, 0
+    for history in chain.histories:
+        books = [Books(chain.versions[history.height - back]) for back in (1, 0)]
+        for key in (key for table, key, _ in history.rows if table == Table.INSTRUCTIONS):
+            rows = [each.row(declared.row, key) for each in books]
+            accounts = {
+                at for each, row in zip(books, rows, strict=True) if row for at in declared.accounts(each, key, row)
+            }
+            said = (Table.INSTRUCTIONS, key, rows[1].reference, *(declared.status(row) if row else "" for row in rows))
+            assert {at for at, found in history.entries.items() if said in [each[2:] for each in found]} == accounts - {
+                b""
+            }
+            count += 1
+    assert count > 20
 
 
 def test_pages_of_any_size_say_the_same(chain: Chain, index: Index) -> None:

@@ -10,7 +10,9 @@ first block on. Beside a pruned store it begins with the snapshot that the store
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import gc
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
@@ -40,6 +42,18 @@ _MOST_TRANSACTIONS: Final = 20_000
 """Transactions from which on no further block joins them."""
 _FAR_BEHIND: Final = 4
 """Distances between snapshots of the node: an index that keeps up always finds one of these nearer than that."""
+
+
+@contextmanager
+def _without_collector() -> Iterator[None]:
+    """Histories are many tuples and no cycles, which the garbage collector would only traverse again and again."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 class Follower:
@@ -76,6 +90,7 @@ class Follower:
         """Final blocks that are not in the index yet; less than 0 where the node was set back."""
         return self._finals.newest() - self._index.height
 
+    @_without_collector()
     def advance(self) -> set[bytes]:
         """Takes the next blocks, some at a time; the accounts that they touched."""
         if not self._is_of_this_chain():

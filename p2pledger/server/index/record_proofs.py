@@ -10,24 +10,25 @@ from p2pledger import core
 from p2pledger.ledger import marks
 from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.ledger.market.feature import NotApplicable
+from p2pledger.ledger.market.features.contracts.rows import ContractRow
+from p2pledger.ledger.market.features.contracts.views import contract
 from p2pledger.ledger.market.features.retention.rows import leaf_of
 from p2pledger.ledger.market.features.settlement.fees import hidden_legs
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
 from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import NoView, Reading
-from p2pledger.ledger.market.reading.readers import Reader
+from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.history import MAX_PART_ROWS, RetiredPart, encode_record_proof, turns_needed
 from p2pledger.server.index.past import Past
 from p2pledger.server.index.retired import belongs, record_named, retired_at
 
 _MAX_HEADERS: Final = 1_000
 """Blocks above a retirement among which a finalisation is looked for."""
-_SIDES: Final = (
-    "account", "by", "counterparty", "payer", "payee", "debtor", "creditor", "buyer", "seller", "lender", "borrower"
-)  # fmt: skip
-"""The fields by which rows name their parties."""
+_SIDES: Final = ("account", "debtor", "creditor", "buyer", "seller")
+"""The fields by which crossings, penalties and repos name their parties."""
 
 
 def record_proof(past: Past, scope: Reader, identifier: bytes) -> bytes:
@@ -116,6 +117,11 @@ def _may_read(read: Reading, place: marks.Place) -> bool:
         sides = [(key, row), *([(row.pair, pair)] if pair else [])]
         has_hidden = any(hidden_legs(scope, books, each, legs_of(books, name)) for name, each in sides)
         return concerns(read, key, row) and not has_hidden
+    if isinstance(row, ContractRow):  # Its terms name the parties.
+        try:
+            return bool(contract(read, Fields((key[1:33],), what="contract", count=1)).lines)
+        except (NoView, NotEntitled):
+            return False
     events = [each for one in FEATURES if not isinstance(one.statement, NotApplicable) for each in one.statement]
     accounts = [account for each in events if each.row is kind for account in each.accounts(books, key, row)]
     accounts += [getattr(row, name, b"") for name in _SIDES]
