@@ -123,17 +123,22 @@ class Walker:
         if self.room.one_in(4):
             retention.ask_views(self.stage)
 
+    def pause(self, days: int) -> None:
+        """Make no block for so long, and then blocks until the tasks and the sweep have caught up."""
+        stage = self.stage
+        self.send([], stage.now_ms + days * DAY_MS)
+        for _ in range(_MAX_CATCH_UP):
+            if (next_work_ms(stage.version) or 2**64) > stage.now_ms + 1:
+                break
+            self.send([], stage.now_ms + 1)
+
     def wind_up(self) -> None:
         """End the business, let all periods pass, and check that no finished row is left."""
         stage, room = self.stage, self.room
         for number, days in enumerate(_PAUSES_DAYS):
             if number < 3 and (endings := list(retention.endings(room))):
                 self.send([room.transaction(each) for each in endings], room.now_ms)
-            self.send([], stage.now_ms + days * DAY_MS)
-            for _ in range(_MAX_CATCH_UP):
-                if (next_work_ms(stage.version) or 2**64) > stage.now_ms + 1:
-                    break
-                self.send([], stage.now_ms + 1)
+            self.pause(days)
             if number % 2:
                 retention.ask_views(stage)
         assert not (leaks := retention.leaks(stage)), f"finished rows stay in the state: {dict(leaks)}"
@@ -186,6 +191,9 @@ def walk_leg(seed: int, leg: int, steps: int, tally: Tally, *, is_fast: bool = F
                 if tally.steps >= upgrade_at:
                     walker.upgrade()
             if parameters_in_force(walker.stage.version).retention_days:
+                for days in (70, 30):  # Open business outlives a survey, and then goes on.
+                    walker.pause(days)
+                    walker.fill()
                 walker.wind_up()
             walker.finish()
     except Exception as error:
