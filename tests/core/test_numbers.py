@@ -71,6 +71,7 @@ def rendered() -> str:
         "NETTING_GIVES": cycles.Gives.kind,
         "NETTING_DEFAULT": DefaultRow.kind,
         "NETTING_PIECE": cycles.PIECE,
+        "NETTING_GATHERING_PIECE": cycles.GATHERING_PIECE,
         "ORDERED_ACCOUNT": int(AccountFlag.ORDERED),
         "DUE_PER_BLOCK": 1 + [field.name for field in fields(Parameters)].index("due_per_block"),
     }

@@ -23,13 +23,18 @@ struct p2l_asset *p2l_asset_find(struct p2l_assets *assets, const struct p2l_sta
     return asset;
 }
 
+const struct p2l_holder_rules *p2l_asset_rules(struct p2l_asset *asset, const struct p2l_conditions *conditions)
+{
+    if (asset->rules_read == 0)
+        asset->rules_read = p2l_holder_rules_read(conditions, asset->name, asset->row, &asset->rules) ? 1 : -1;
+    return asset->rules_read > 0 ? &asset->rules : NULL;
+}
+
 int p2l_asset_passes(struct p2l_asset *asset, struct p2l_conditions *conditions, struct p2l_books *books,
                      const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount)
 {
     if (!(asset->flags & ASSET_HOLDERS))
         return 1;
-    if (asset->rules_read == 0)
-        asset->rules_read = p2l_holder_rules_read(conditions, asset->name, asset->row, &asset->rules) ? 1 : -1;
-    return asset->rules_read > 0 &&
+    return p2l_asset_rules(asset, conditions) != NULL &&
            p2l_holders_move(conditions, &asset->rules, books, state, source, target, amount);
 }

@@ -26,6 +26,9 @@ struct p2l_assets {
 /* What is known of an asset, until another one is asked for. Assets do not change meanwhile. */
 struct p2l_asset *p2l_asset_find(struct p2l_assets *assets, const struct p2l_state *state, const uint8_t *name);
 
+/* The rules of an asset with the flag HOLDERS, or NULL if they cannot be read. */
+const struct p2l_holder_rules *p2l_asset_rules(struct p2l_asset *asset, const struct p2l_conditions *conditions);
+
 /* Counts units that change hands, if the rules about holders let them: 1; else 0, and nothing has changed. Rows of the books
  * may move. */
 int p2l_asset_passes(struct p2l_asset *asset, struct p2l_conditions *conditions, struct p2l_books *books,

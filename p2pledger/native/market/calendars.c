@@ -30,11 +30,26 @@ static int read_days(struct p2l_reader *reader, size_t stride, uint64_t **free_n
     return 1;
 }
 
+/* The closed days, without their reasons. */
+static int read_closed_days(struct p2l_reader *reader, uint64_t *numbers, struct p2l_days *days)
+{
+    const uint8_t *reason;
+    uint64_t count;
+    if (!p2l_read_array(reader, &count))
+        return 0;
+    *days = (struct p2l_days){numbers, (size_t)count, 1};
+    for (uint64_t i = 0; i < count; i++)
+        if (!p2l_read_fields(reader, 2) || !p2l_read_uint(reader, &numbers[i]) ||
+            !p2l_read_text(reader, 0, SIZE_MAX, &reason))
+            return 0;
+    return 1;
+}
+
 /* `calendar->numbers` has room for one number a byte of the row: no number takes less. */
 static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
 {
     struct p2l_reader reader = p2l_reader_over(row);
-    uint64_t *numbers = calendar->numbers, count, version, closed = 0;
+    uint64_t *numbers = calendar->numbers, count, version;
     struct p2l_days weekend;
     const uint8_t *ignored;
 
@@ -51,9 +66,9 @@ static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
     if (version != 1 && !(read_days(&reader, 1, &numbers, &calendar->working_days) &&
                           read_days(&reader, 3, &numbers, &calendar->half_days) &&
                           read_days(&reader, 2, &numbers, &calendar->offset_changes) &&
-                          p2l_read_array(&reader, &closed)))
+                          read_closed_days(&reader, numbers, &calendar->closed_days)))
         return 0;
-    return closed == 0 && reader.position == reader.end;
+    return reader.position == reader.end;
 }
 
 /* The newest cycle, the mode and the times of its market's netting, which are the first fields of that row. */
@@ -136,11 +151,16 @@ static const uint64_t *find_day(const struct p2l_days *days, int64_t day)
     return NULL;
 }
 
+int p2l_calendar_is_closed(const struct p2l_calendar *calendar, int64_t day)
+{
+    return find_day(&calendar->closed_days, day) != NULL;
+}
+
 static int is_business_day(const struct p2l_calendar *calendar, int64_t day)
 {
     if ((calendar->weekend >> ((day + FIRST_WEEKDAY) % 7) & 1) && find_day(&calendar->working_days, day) == NULL)
         return 0;
-    return find_day(&calendar->holidays, day) == NULL;
+    return find_day(&calendar->holidays, day) == NULL && !p2l_calendar_is_closed(calendar, day);
 }
 
 /* A week has a business day, and holidays end: so there is one. */

@@ -19,7 +19,8 @@ struct p2l_calendar {
     uint8_t key[16];
     uint64_t version, utc_offset, opening_minute, cut_off_minute, settlement_minute, late;
     unsigned weekend; /* a bit for each weekday */
-    struct p2l_days holidays, working_days, half_days /* cut-off, settlement */, offset_changes /* time; offset */;
+    struct p2l_days holidays, working_days, closed_days;
+    struct p2l_days half_days /* cut-off, settlement */, offset_changes /* time; offset */;
     uint64_t *numbers; /* of all lists */
     uint64_t cycle, netting, cycle_count; /* how its market settles (conditions/markets.py) */
     uint16_t cycle_minutes[96];
@@ -30,12 +31,14 @@ enum { P2L_CALENDARS = 8 };
 struct p2l_calendars {
     struct p2l_calendar known[P2L_CALENDARS];
 };
-/* The calendar of a name, or that of who names none; NULL where the rules in Python have to judge: there is none, a day of it
- * was closed at short notice, or memory runs out. It stays until the next one is asked for. */
+/* The calendar of a name, or that of who names none; NULL where the rules in Python have to judge: there is none, or memory
+ * runs out. It stays until the next one is asked for. */
 const struct p2l_calendar *p2l_calendar_find(struct p2l_calendars *calendars, const struct p2l_state *state,
                                              struct p2l_span name);
 void p2l_calendars_free(struct p2l_calendars *calendars);
 
+/* Whether a day was closed at short notice. Python postpones the instructions of such a day (settlement/closures.py). */
+int p2l_calendar_is_closed(const struct p2l_calendar *calendar, int64_t day);
 int64_t p2l_calendar_day_of(const struct p2l_calendar *calendar, uint64_t time_ms);
 int64_t p2l_calendar_business_day_from(const struct p2l_calendar *calendar, int64_t day);
 int64_t p2l_calendar_opening_ms(const struct p2l_calendar *calendar, int64_t day);

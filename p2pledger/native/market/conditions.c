@@ -175,26 +175,33 @@ static int find_instrument(const struct p2l_conditions *conditions, const uint8_
 }
 
 /* Of which the share of a holder is one: the issue size, or else what this register holds of the asset. */
-static int read_whole(const struct p2l_conditions *conditions, const uint8_t *asset, uint64_t issued, uint64_t redeemed,
-                      uint64_t *whole)
+static int read_whole(const struct p2l_conditions *conditions, const uint8_t *asset, uint64_t circulating, uint64_t *whole)
 {
-    struct p2l_span row, text;
+    struct p2l_span text;
     struct p2l_reader reader;
-    uint64_t arrived = 0, departed = 0;
     int found = find_instrument(conditions, asset, &reader, &text);
     *whole = 0;
     if (found < 0 || (found > 0 && !(read_text(&reader, &text) /* venue */ && read_text(&reader, &text) /* ticker */ &&
                                      read_text(&reader, &text) /* currency */ && p2l_read_uint(&reader, whole))))
         return 0;
-    if (*whole != 0)
-        return 1;
+    if (*whole == 0)
+        *whole = circulating;
+    return 1;
+}
+
+static int read_circulating(const struct p2l_conditions *conditions, const uint8_t *asset, uint64_t issued,
+                            uint64_t redeemed, uint64_t *circulating)
+{
+    struct p2l_span row;
+    struct p2l_reader reader;
+    uint64_t arrived = 0, departed = 0;
     if (p2l_state_get(conditions->state, FLOWS, asset, &row)) {
         reader = p2l_reader_over(row);
         if (!p2l_read_versioned(&reader, 3) || !p2l_read_uint(&reader, &arrived) || !p2l_read_uint(&reader, &departed))
             return 0;
     }
     /* A register holds less than 2^64 units, so the result is exact even if a partial sum wraps. */
-    *whole = issued + arrived - redeemed - departed;
+    *circulating = issued + arrived - redeemed - departed;
     return 1;
 }
 
@@ -229,7 +236,8 @@ int p2l_holder_rules_read(const struct p2l_conditions *conditions, const uint8_t
     if (!p2l_read_uint(&reader, &rules->most_holders) || !p2l_read_uint(&reader, &rules->most_share_ppm))
         return 0;
     rules->whole = 0;
-    return rules->most_share_ppm == 0 || read_whole(conditions, asset, issued, redeemed, &rules->whole);
+    return read_circulating(conditions, asset, issued, redeemed, &rules->circulating) &&
+           (rules->most_share_ppm == 0 || read_whole(conditions, asset, rules->circulating, &rules->whole));
 }
 
 /* Whether a holder has a claim that counts about each topic of a list (1), or about none of them (0). */

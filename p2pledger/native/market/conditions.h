@@ -34,6 +34,7 @@ struct p2l_holder_rules {
     const uint8_t *issuer;         /* the holder that the issuer is: nothing is asked of it */
     uint64_t most_holders;         /* 0: no limit, as of the next */
     uint64_t most_share_ppm, whole; /* of the whole */
+    uint64_t circulating;           /* in this register */
 };
 int p2l_holder_rules_read(const struct p2l_conditions *conditions, const uint8_t *asset, struct p2l_span row,
                           struct p2l_holder_rules *rules);

@@ -1,4 +1,4 @@
-/* Use and release of credit limits and committed positions by trades; see credit.h. Trust limits are left to Python. */
+/* Use and release of credit limits and committed positions by trades; see credit.h. */
 
 #include "market/credit.h"
 
@@ -121,6 +121,17 @@ int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *r
     return affirm_covered(journal, row, legs, is_covered, count);
 }
 
+/* Whether a leg fits under a trust limit, together with the units that its receiver holds. */
+static int is_trusted(struct p2l_dealings *dealings, const struct p2l_credit *limit, const struct p2l_leg *leg)
+{
+    struct p2l_books *books = dealings->books;
+    const struct p2l_books_row *holding;
+    if (!p2l_books_reserve(books, 1))
+        return 0;
+    holding = p2l_books_read(books, p2l_books_find(books, dealings->journal.state, HOLDINGS, leg->asset, leg->taker));
+    return holding != NULL && holding->amounts[0] + holding->amounts[1] <= p2l_credit_available(limit) - leg->amount;
+}
+
 int p2l_use_limits(struct p2l_dealings *dealings, const struct p2l_instruction *row)
 {
     struct p2l_journal *journal = &dealings->journal;
@@ -137,13 +148,18 @@ int p2l_use_limits(struct p2l_dealings *dealings, const struct p2l_instruction *
         for (unsigned kind = 0; kind < LIMIT_KINDS; kind++) {
             const uint64_t amount = legs[i].amount - (kind == LIMIT_CREDIT ? use.committed : 0);
             struct p2l_credit limit;
+            struct p2l_affirmation said;
             if (amount == 0 || (kind == LIMIT_VENUE && row->origin != ORIGIN_VENUE))
                 continue;
             if (read_for(journal->state, kind, row, &legs[i], &limit) < 0)
                 return 0;
             if (!limit.binds)
                 continue;
-            if (kind == LIMIT_TRUST || amount > p2l_credit_available(&limit) || !add_used(journal, &limit, amount))
+            if (amount > p2l_credit_available(&limit) || (kind == LIMIT_TRUST && !is_trusted(dealings, &limit, &legs[i])))
+                return 0;
+            if (kind == LIMIT_TRUST && p2l_affirmation_read(journal->state, row->id, legs[i].taker, &said) == 0)
+                continue; /* the receiver has no say in this delivery, so it must not use its limit */
+            if (!add_used(journal, &limit, amount))
                 return 0;
             use.limits[kind] = amount;
             uses_any = 1;

@@ -289,14 +289,14 @@ static int is_remembered(const struct execution *execution, const struct step *s
 
 /* Rules --------------------------------------------------------------------------------------------------------- */
 
-/* The value of an account whose head is `[1, 0 (flags), ...`; the reader stands behind the flags. */
-static int check_row(struct p2l_span value, struct p2l_reader *reader)
+/* The value of an account with no flags but the allowed ones; the reader stands after the flags. */
+static int check_row(struct p2l_span value, uint64_t allowed, struct p2l_reader *reader)
 {
     uint64_t flags;
     if (value.data == NULL)
         return P2L_REASON_UNKNOWN_ACCOUNT;
     *reader = p2l_reader_over(value);
-    if (!p2l_read_versioned(reader, 3) || !p2l_read_uint(reader, &flags) || flags != 0)
+    if (!p2l_read_versioned(reader, 3) || !p2l_read_uint(reader, &flags) || (flags & ~allowed) != 0)
         return UNDECIDED;
     return P2L_REASON_OK;
 }
@@ -304,7 +304,7 @@ static int check_row(struct p2l_span value, struct p2l_reader *reader)
 static int check_account(const struct p2l_search *account)
 {
     struct p2l_reader reader;
-    return check_row(account->value, &reader);
+    return check_row(account->value, 0, &reader);
 }
 
 /* Whether operations go on with an asset: none, unknown_asset, or UNDECIDED. */
@@ -331,7 +331,8 @@ static int one_key_policy(struct p2l_span value, const uint8_t **key, int *enoug
 }
 
 /* Rule 4 for one account. Keys and signers ascend, so one walk over both finds the common ones. */
-static int check_authority(const struct p2l_search *account, const uint8_t *signers, size_t signer_count)
+static int check_authority(const struct p2l_search *account, uint64_t allowed, const uint8_t *signers,
+                           size_t signer_count)
 {
     struct p2l_reader reader;
     struct p2l_policy policy;
@@ -345,7 +346,7 @@ static int check_authority(const struct p2l_search *account, const uint8_t *sign
                 return P2L_REASON_OK;
         return P2L_REASON_UNAUTHORISED;
     }
-    reason = check_row(account->value, &reader);
+    reason = check_row(account->value, allowed, &reader);
     if (reason != P2L_REASON_OK)
         return reason;
     if (!p2l_read_policy(&reader, &policy) || reader.position != reader.end)
@@ -551,6 +552,15 @@ static int refuse(uint8_t code[4], int reason, unsigned operation, enum guarding
     return P2L_OK;
 }
 
+/* The flags that signers may have. Dealings check flags when they move units; other operations rely on rule 4 for that. */
+static uint64_t flags_of_signers(const struct operation *operations, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (!is_dealing(&operations[i]))
+            return 0;
+    return ACCOUNT_ORDERED | ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | ACCOUNT_INDEBTED;
+}
+
 /* One transaction of the window. P2L_OK: decided, and its code written. */
 static int execute_one(struct execution *execution, size_t start, size_t index, uint8_t code[4])
 {
@@ -561,6 +571,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     struct step *step = &window->steps[index];
     const struct operation *operations = window->operations + step->operations_at;
     struct p2l_books_row *payer = NULL;
+    const uint64_t allowed = flags_of_signers(operations, row->operation_count);
     uint64_t due = 0;
     size_t moved;
     int reason;
@@ -586,14 +597,14 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     else if (execution->place->fee != 0 && execution->place->fee > row->max_fee / row->operation_count)
         reason = P2L_REASON_FEE_TOO_LOW;
     else /* Rule 4: the payer of the fee, then the debited side of every operation */
-        reason = check_authority(&window->accounts[step->payer_at], signers, row->signature_count);
+        reason = check_authority(&window->accounts[step->payer_at], allowed, signers, row->signature_count);
     if (reason != P2L_REASON_OK)
         return refuse(code, reason, WHOLE_TRANSACTION, guarding);
     for (i = 0; i < row->operation_count; i++) {
         uint32_t debited = operations[i].number == RELEASE ? operations[i].other_at : operations[i].account_at;
         if (debited == checked)
             continue;
-        reason = check_authority(&window->accounts[debited], signers, row->signature_count);
+        reason = check_authority(&window->accounts[debited], allowed, signers, row->signature_count);
         if (reason != P2L_REASON_OK)
             return refuse(code, reason, i, guarding);
         checked = debited;

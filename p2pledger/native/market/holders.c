@@ -72,3 +72,52 @@ int p2l_holders_move(struct p2l_conditions *conditions, const struct p2l_holder_
     counts->amounts[1] += (uint64_t)is_coming(from->amounts);
     return 1;
 }
+
+/* The sum of a holder, and the counts of its asset. */
+static int read_sums(struct p2l_books *books, const struct p2l_state *state, const uint8_t *asset, const uint8_t *holder,
+                     struct p2l_books_row **sum, struct p2l_books_row **counts)
+{
+    if (!p2l_books_reserve(books, 2) || !p2l_books_reserve_notes(books, books->note_count + 2))
+        return 0;
+    *sum = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, asset, holder));
+    *counts = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, asset, NOBODY));
+    return *sum != NULL && *counts != NULL && !(is_coming((*sum)->amounts) && (*counts)->amounts[1] == 0);
+}
+
+static void set_promised(struct p2l_books *books, struct p2l_books_row *sum, struct p2l_books_row *counts,
+                         uint64_t promised)
+{
+    p2l_books_note(books, sum);
+    p2l_books_note(books, counts);
+    counts->amounts[1] -= (uint64_t)is_coming(sum->amounts);
+    sum->amounts[1] = promised;
+    counts->amounts[1] += (uint64_t)is_coming(sum->amounts);
+}
+
+int p2l_holders_promise(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
+                        const struct p2l_state *state, const uint8_t *target, uint64_t amount)
+{
+    static const uint64_t STAYS[2] = {0, 0}; /* the deliverer may remain a holder through other trades */
+    const uint64_t room = UINT64_MAX - rules->circulating;
+    struct p2l_books_row *sum, *counts;
+    const uint8_t *holder;
+    if (!p2l_holder_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts) ||
+        amount > room || sum->amounts[1] > room - amount)
+        return 0;
+    if (memcmp(holder, rules->issuer, 32) != 0 &&
+        (!p2l_may_hold(conditions, rules, holder) || !is_within(rules, STAYS, sum->amounts, counts->amounts, amount)))
+        return 0;
+    set_promised(books, sum, counts, sum->amounts[1] + amount);
+    return 1;
+}
+
+int p2l_holders_withdraw(struct p2l_books *books, const struct p2l_state *state, const uint8_t *asset,
+                         const uint8_t *target, uint64_t amount)
+{
+    struct p2l_books_row *sum, *counts;
+    const uint8_t *holder;
+    if (!p2l_holder_of(state, target, &holder) || !read_sums(books, state, asset, holder, &sum, &counts))
+        return 0;
+    set_promised(books, sum, counts, sum->amounts[1] > amount ? sum->amounts[1] - amount : 0);
+    return 1;
+}

@@ -14,4 +14,11 @@ enum { P2L_HOLDERS_NOTES = 3 };
 int p2l_holders_move(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
                      const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount);
 
+/* Counts units that a netting cycle will bring an account, if the rules allow that, or withdraws them again. As above. Each
+ * takes two notes. */
+int p2l_holders_promise(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
+                        const struct p2l_state *state, const uint8_t *target, uint64_t amount);
+int p2l_holders_withdraw(struct p2l_books *books, const struct p2l_state *state, const uint8_t *asset,
+                         const uint8_t *target, uint64_t amount);
+
 #endif

@@ -178,7 +178,7 @@ static int set_matched(struct p2l_dealings *dealings, const struct p2l_calendar 
     row->matched = MATCHED;
     row->rule_size = 0;
     p2l_instruction_reason(row, row->holds != 0 ? "PREA" : reason);
-    return p2l_use_limits(dealings, row) &&
+    return !p2l_calendar_is_closed(calendar, day) && p2l_use_limits(dealings, row) &&
            p2l_instruction_due(&dealings->journal, row, DUE_SETTLE,
                                (uint64_t)p2l_calendar_first_attempt_ms(calendar, day, dealings->time_ms));
 }
@@ -188,7 +188,8 @@ static int join(struct p2l_dealings *dealings, const struct p2l_calendar *calend
                 struct p2l_instruction *tail)
 {
     struct p2l_journal *journal = &dealings->journal;
-    if (!p2l_instruction_due(journal, tail, 0, 0) || !carry(journal, head, tail))
+    if (p2l_calendar_is_closed(calendar, (int64_t)head->effective_day) || !p2l_instruction_due(journal, tail, 0, 0) ||
+        !carry(journal, head, tail))
         return 0;
     tail->has_pair = head->has_pair = 1;
     memcpy(tail->pair, head->id, 32);

@@ -117,6 +117,7 @@ int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], st
     struct p2l_span value;
     struct p2l_reader reader;
     const uint8_t *bytes;
+    uint64_t count, version;
     size_t at;
 
     memset(row, 0, sizeof *row);
@@ -124,7 +125,8 @@ int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], st
         return 0;
     memcpy(row->id, id, 32);
     reader = p2l_reader_over(value);
-    if (!p2l_read_versioned(&reader, 33))
+    if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
+        !((version == 1 && count == 33) || (version == 2 && count == 34)))
         return 0;
     if (!copy_terms(row, reader.data + reader.position, reader.end - reader.position))
         return 0;
@@ -150,7 +152,9 @@ int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], st
            p2l_read_uint(&reader, &row->due_kind) && p2l_read_uint(&reader, &row->due_ms) &&
            read_moment(&reader, &row->entry) && read_moment(&reader, &row->irrevocable) &&
            read_moment(&reader, &row->final) && p2l_read_uint(&reader, &row->rules_version) &&
-           p2l_read_uint(&reader, &row->calendar_version) && reader.position == reader.end;
+           p2l_read_uint(&reader, &row->calendar_version) &&
+           (version == 1 || copy_text(&reader, sizeof row->moved, row->moved, &row->moved_size)) &&
+           reader.position == reader.end;
 }
 
 /* Writes numbers one behind the other; where the next one goes. */
@@ -205,6 +209,11 @@ int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruct
     out = write_moment(out, &row->irrevocable);
     out = write_moment(out, &row->final);
     out = write_numbers(out, (const uint64_t[2]){row->rules_version, row->calendar_version}, 2);
+    if (row->moved_size > 0) { /* the second schema has one more field */
+        value[2] = 34;
+        value[3] = 2;
+        out = write_text(out, row->moved, row->moved_size);
+    }
     return p2l_journal_put(journal, INSTRUCTIONS, row->id, value, (size_t)(out - value));
 }
 
@@ -223,6 +232,8 @@ int p2l_instruction_write_both(struct p2l_journal *journal, const struct p2l_ins
     follower->final = row->final;
     follower->rules_version = row->rules_version;
     follower->calendar_version = row->calendar_version;
+    memcpy(follower->moved, row->moved, row->moved_size);
+    follower->moved_size = row->moved_size;
     return p2l_instruction_write(journal, row) && p2l_instruction_write(journal, follower);
 }
 

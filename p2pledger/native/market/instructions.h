@@ -32,8 +32,9 @@ struct p2l_moment {
     uint64_t height, time_ms;
 };
 
-/* A row of INSTRUCTIONS without days that were closed at short notice. What points, points into `terms`: it is never copied. */
-enum { P2L_TERMS_MAX = 34 + 1 + 34 + 37 + 5 + 5 + 17 + 9 + 3, P2L_INSTRUCTION_MAX = 640, P2L_RULE_MAX = 64 };
+/* A row of INSTRUCTIONS. Its pointers point into `terms`, so it is never copied. A longer `moved` is left to Python. */
+enum { P2L_TERMS_MAX = 34 + 1 + 34 + 37 + 5 + 5 + 17 + 9 + 3, P2L_RULE_MAX = 64, P2L_CLOSURES_MAX = 255 };
+enum { P2L_INSTRUCTION_MAX = 640 + 2 + P2L_CLOSURES_MAX };
 struct p2l_instruction {
     uint8_t id[32], terms[P2L_TERMS_MAX]; /* from who made it to the number of its legs, as they are written */
     size_t terms_size;
@@ -53,6 +54,8 @@ struct p2l_instruction {
     uint64_t effective_day, settle_from_ms, expires_ms, due_kind, due_ms;
     struct p2l_moment entry, irrevocable, final;
     uint64_t rules_version, calendar_version;
+    size_t moved_size;
+    uint8_t moved[P2L_CLOSURES_MAX]; /* the closed days that postponed it, as text */
 };
 /* The row that such an operation begins; 0 if its terms are too long for one. */
 int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct *operation);

@@ -46,7 +46,7 @@ static struct p2l_books_row *open_holding(struct p2l_dealings *dealings, const u
     return row;
 }
 
-static int has_plain_account(const struct p2l_state *state, const uint8_t *account)
+static int has_no_flags_but(const struct p2l_state *state, const uint8_t *account, uint64_t allowed)
 {
     struct p2l_span row;
     struct p2l_reader reader;
@@ -54,14 +54,30 @@ static int has_plain_account(const struct p2l_state *state, const uint8_t *accou
     if (!p2l_state_get(state, ACCOUNTS, account, &row))
         return 0;
     reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) && flags == 0;
+    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) && (flags & ~allowed) == 0;
+}
+
+/* Whether the free units that remain in an account cover its customers' shares (conditions/omnibus.py). */
+static int covers_shares(const struct p2l_state *state, const uint8_t *asset, const uint8_t *account, uint64_t remaining)
+{
+    uint8_t key[80] = {0};
+    struct p2l_span row;
+    struct p2l_reader reader;
+    uint64_t allocated;
+    memcpy(key, account, 32);
+    memcpy(key + 32, asset, 16);
+    if (p2l_state_width(state, BENEFICIARIES) != sizeof key || !p2l_state_get(state, BENEFICIARIES, key, &row))
+        return 1;
+    reader = p2l_reader_over(row);
+    return p2l_read_versioned(&reader, 2) && p2l_read_uint(&reader, &allocated) && remaining >= allocated;
 }
 
 int p2l_reserve(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, struct p2l_spot target,
                 uint64_t amount, uint8_t operation)
 {
     struct p2l_books_row *holding = open_holding(dealings, asset, account);
-    if (holding == NULL || holding->amounts[0] < amount)
+    if (holding == NULL || holding->amounts[0] < amount ||
+        !covers_shares(dealings->journal.state, asset, account, holding->amounts[0] - amount))
         return 0;
     holding->amounts[0] -= amount;
     holding->amounts[1] += amount;
@@ -85,13 +101,17 @@ int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t 
     const struct p2l_state *state = dealings->journal.state;
     struct p2l_asset *known = p2l_asset_find(dealings->assets, state, asset);
     const int from = source.bucket != BUCKET_FREE; /* which of the two amounts */
+    const uint64_t allowed = ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED;
     struct p2l_books_row *holding;
-    if (!known->is_readable || (known->flags & ~(uint64_t)P2L_ASSET_JUDGED) != 0 || !has_plain_account(state, giver) ||
-        !has_plain_account(state, taker) ||
+    /* A trade has used its trust limits when it was matched. An offer meets them here. */
+    if (!known->is_readable || (known->flags & ~(uint64_t)P2L_ASSET_JUDGED) != 0 ||
+        !has_no_flags_but(state, giver, allowed) ||
+        !has_no_flags_but(state, taker, operation == TAKE_OFFER ? ACCOUNT_OMNIBUS : allowed) ||
         !p2l_asset_passes(known, dealings->conditions, dealings->books, state, giver, taker, amount))
         return 0;
     holding = open_holding(dealings, asset, giver);
-    if (holding == NULL || holding->amounts[from] < amount)
+    if (holding == NULL || holding->amounts[from] < amount ||
+        (!from && !covers_shares(state, asset, giver, holding->amounts[0] - amount)))
         return 0;
     holding->amounts[from] -= amount;
     holding = open_holding(dealings, asset, taker);

@@ -19,6 +19,7 @@ enum { CYCLE_FIELDS = 15, NET_NUMBERS = 7, ENTRY_FIELDS = 5, FALSE_BYTE = 0xc2 }
 struct cycle {
     struct p2l_dealings *dealings;
     const struct p2l_calendar *calendar;
+    struct p2l_conditions *present; /* at the block's time; those of `dealings` go back to the close while it gathers */
     uint8_t id[CYCLE_ID], cursor[KEY];
     size_t cursor_size;
     uint64_t numbers[NUMBERS], cost, budget;
@@ -152,17 +153,36 @@ static int index_entry(const struct cycle *cycle, const uint8_t rank[RANK], cons
     return 1;
 }
 
-/* The legs of an instruction, if no guard looks at their assets; else -1. So few have an array head of one byte. */
+/* The legs of an instruction, if the core can evaluate the flags of their assets; else -1. So few have an array head of one byte. */
 static int plain_legs(const struct cycle *cycle, const uint8_t *id, struct p2l_leg legs[P2L_LEGS_MAX])
 {
     const struct p2l_state *state = cycle->dealings->journal.state;
     int count = p2l_legs_of(state, id, legs, P2L_LEGS_MAX < 15 ? P2L_LEGS_MAX : 15);
     for (int i = 0; i < count; i++) {
         const struct p2l_asset *asset = p2l_asset_find(cycle->dealings->assets, state, legs[i].asset);
-        if (!asset->is_there || !asset->is_readable || asset->flags & ~(uint64_t)(ASSET_PERMISSIONED | ASSET_CLAIMS))
+        if (!asset->is_there || !asset->is_readable || asset->flags & ~(uint64_t)P2L_ASSET_JUDGED)
             return -1;
     }
     return count;
+}
+
+/* Counts the legs toward the holder limits of their receivers, or withdraws them. */
+static int promise(const struct cycle *cycle, const struct p2l_leg *legs, int count, int on)
+{
+    struct p2l_dealings *dealings = cycle->dealings;
+    const struct p2l_state *state = dealings->journal.state;
+    for (const struct p2l_leg *leg = legs; leg < legs + count; leg++) {
+        struct p2l_asset *asset = p2l_asset_find(dealings->assets, state, leg->asset);
+        const struct p2l_holder_rules *rules;
+        if (!(asset->flags & ASSET_HOLDERS))
+            continue;
+        rules = p2l_asset_rules(asset, cycle->present);
+        if (rules == NULL ||
+            !(on ? p2l_holders_promise(cycle->present, rules, dealings->books, state, leg->taker, leg->amount)
+                 : p2l_holders_withdraw(dealings->books, state, leg->asset, leg->taker, leg->amount)))
+            return 0;
+    }
+    return 1;
 }
 
 static int write_instruction(struct p2l_journal *journal, const struct p2l_instruction *row)
@@ -233,7 +253,7 @@ static int enter(struct cycle *cycle, struct p2l_instruction *row)
     size_t size = 3;
 
     if (count <= 0 || !p2l_may_settle(cycle->dealings, cycle->calendar, row, legs, count) ||
-        p2l_uses_commitments(journal->state, row, count))
+        p2l_uses_commitments(journal->state, row, count) || !promise(cycle, legs, count, 1))
         return 0;
     entry[2] = (uint8_t)(0x90 | count);
     for (int i = 0; i < count; i++) {
@@ -265,6 +285,8 @@ static int gather(struct cycle *cycle)
     const struct p2l_state *state = cycle->dealings->journal.state;
     uint8_t until[8];
     p2l_store64(until, cycle->numbers[UNTIL_MS]);
+    if (cycle->dealings->rules_version >= GATE_SHORT_GATHERING && cycle->budget > NETTING_GATHERING_PIECE)
+        cycle->budget = NETTING_GATHERING_PIECE;
     while (cycle->cost < cycle->budget) {
         struct p2l_instruction row;
         struct p2l_cursor cursor;
@@ -289,14 +311,13 @@ static int gather(struct cycle *cycle)
 static int gather_as_of_closing(struct cycle *cycle)
 {
     struct p2l_dealings *dealings = cycle->dealings;
-    struct p2l_conditions *conditions = dealings->conditions;
     uint64_t time_ms = dealings->time_ms;
     int is_done;
     dealings->time_ms = cycle->numbers[CLOSING_MS];
     dealings->conditions = p2l_conditions_open(dealings->journal.state, dealings->time_ms);
     is_done = dealings->conditions != NULL && gather(cycle);
     p2l_conditions_close(dealings->conditions);
-    dealings->conditions = conditions;
+    dealings->conditions = cycle->present;
     dealings->time_ms = time_ms;
     return is_done;
 }
@@ -312,7 +333,8 @@ static int mark_settled(struct cycle *cycle, const uint8_t rank[RANK])
     int count = plain_legs(cycle, rank + 8, legs);
 
     if (count <= 0 || day < 0 || !p2l_instruction_read(dealings->journal.state, rank + 8, &row) ||
-        p2l_may_bring_claim(dealings, &row, legs, count) || !p2l_free_credit(dealings, &row, legs, count, 0))
+        p2l_may_bring_claim(dealings, &row, legs, count) || !promise(cycle, legs, count, 0) ||
+        !p2l_free_credit(dealings, &row, legs, count, 0))
         return 0;
     p2l_set_settled(dealings, cycle->calendar, &row, day);
     row.irrevocable = (struct p2l_moment){cycle->numbers[IRREVOCABLE_HEIGHT], cycle->numbers[IRREVOCABLE_MS]};
@@ -355,7 +377,7 @@ static int confirm(struct cycle *cycle)
 int p2l_advance_cycle(struct p2l_dealings *dealings, const uint8_t item[41], uint64_t *cost)
 {
     const struct p2l_state *state = dealings->journal.state;
-    struct cycle cycle = {.dealings = dealings};
+    struct cycle cycle = {.dealings = dealings, .present = dealings->conditions};
     struct p2l_span market = {item + 9, 16};
     struct p2l_instruction row;
     int is_done;
@@ -367,7 +389,7 @@ int p2l_advance_cycle(struct p2l_dealings *dealings, const uint8_t item[41], uin
     }
     cycle.calendar = p2l_calendar_find(&dealings->calendars, state, market);
     if (cycle.calendar == NULL || cycle.calendar->netting != NETTING_BOTH || !read_cycle(&cycle) ||
-        (item[8] != DUE_CYCLE && !waits_for(&cycle, &row)))
+        (item[8] != DUE_CYCLE && (!waits_for(&cycle, &row) || p2l_is_due_on_closed_day(cycle.calendar, &row))))
         return 0;
     if (cycle.numbers[PHASE] == PHASE_GATHERING)
         is_done = gather_as_of_closing(&cycle);

@@ -1,9 +1,9 @@
 /* Settlement in bulk, of what is due and of what a participant settles: trades.h.
  *
  * An instruction that is matched, affirmed and held back by nobody locks and settles in one step at its time: delivery versus
- * payment, all legs or none. That is done here where all that is given is there, accounts have no flags, and those of assets say
- * no more than that rules about holders or permissions stand, which are judged. Everything else is left to the rules in Python:
- * what is locked already, what fails, what may bring a market claim, and days that were closed at short notice.
+ * payment, all legs or none. The core does that if the units are there and it can evaluate all flags of the accounts and assets
+ * (movements.c). It leaves to Python the instructions that are locked already, fail, may bring a market claim, or have to be
+ * postponed from a closed day.
  *
  * Holdings change in the books, and are written together at the end; instructions and the queue change at once. */
 
@@ -36,7 +36,7 @@ static int find_day(const struct p2l_dealings *dealings, const struct p2l_calend
 {
     int64_t today = p2l_calendar_day_of(calendar, dealings->time_ms), own = (int64_t)row->effective_day;
     *day = p2l_calendar_business_day_from(calendar, own > today ? own : today);
-    return p2l_calendar_settlement_day(calendar, *day, dealings->time_ms, day) &&
+    return !p2l_calendar_is_closed(calendar, own) && p2l_calendar_settlement_day(calendar, *day, dealings->time_ms, day) &&
            (int64_t)dealings->time_ms >= p2l_calendar_opening_ms(calendar, *day);
 }
 
@@ -181,7 +181,7 @@ int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t ope
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
     if (calendar == NULL || !find_day(dealings, calendar, &row, &day))
         return 0;
-    if (operation == 0 && calendar->netting != NETTING_GROSS)
+    if (operation == 0 && (calendar->netting != NETTING_GROSS || p2l_is_due_on_closed_day(calendar, &row)))
         return 0; /* what falls due in a market that nets belongs to a cycle */
     leg_count = p2l_legs_of(state, id, legs, P2L_LEGS_MAX);
     gift_count = leg_count > 0 ? add_up(legs, leg_count, gifts) : -1;

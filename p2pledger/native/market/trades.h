@@ -46,12 +46,18 @@ static inline void p2l_dealings_free(struct p2l_dealings *dealings)
 }
 
 /* A party instructs a trade, mostly with a counterparty that it waits for or finds; a venue instructs a trade that was made there.
- * All legs come at once, on a calendar without days that were closed at short notice. */
+ * All legs come at once. */
 int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation);
 int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation);
 
 /* Whether a new record is dated within the duplicate window, and no retired one had its identifier (retirement.c). */
 int p2l_is_no_duplicate(const struct p2l_state *state, const uint8_t id[32], uint64_t day);
+
+/* Whether the task of an instruction falls on a day that was closed at short notice, so that Python has to postpone it. */
+static inline int p2l_is_due_on_closed_day(const struct p2l_calendar *calendar, const struct p2l_instruction *row)
+{
+    return calendar->closed_days.count > 0 && p2l_calendar_is_closed(calendar, p2l_calendar_day_of(calendar, row->due_ms));
+}
 
 /* Settles an instruction that is a principal. 1 if it has; else 0, and what was written of it is to be taken back. */
 int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t operation, uint64_t *cost);

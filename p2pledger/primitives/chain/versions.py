@@ -65,6 +65,7 @@ class Gate(Enum):
         5,
         "If both sides of a trade that a cycle removed are short, the side that caused it pays.",
     )
+    SHORT_GATHERING = 5, "A netting cycle gathers its instructions in steps of 8 legs instead of 256."
     QUARANTINE_SPARES_COVER = 5, "A cash cycle stays open while a quarantine keeps a debtor from funding its net."
     ORDERED_MATCHING = 5, "Instructions match among any number of similar ones, and an equal reference wins."
     RETRY_WHEN_FUNDED = 5, "With rules for fails, a failing trade is retried when its units arrive or a hold ends."

@@ -19,7 +19,15 @@ from p2pledger.ledger.market.conditions.markets import member_of, next_cycle_ms
 from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.netting.cover import Prices, order_on_cover
-from p2pledger.ledger.market.features.netting.cycles import STOPPED, Cycle, Entry, Phase, effect_of, rank_of
+from p2pledger.ledger.market.features.netting.cycles import (
+    GATHERING_PIECE,
+    STOPPED,
+    Cycle,
+    Entry,
+    Phase,
+    effect_of,
+    rank_of,
+)
 from p2pledger.ledger.market.features.netting.defaults import close_out, waiting_trade
 from p2pledger.ledger.market.features.netting.guarantees import novate_within_caps, renewed
 from p2pledger.ledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, is_guaranteed
@@ -102,6 +110,8 @@ def gather(cycle: Cycle) -> None:
     """Phase: takes the market's instructions out of the queue. All are judged at the time at which the close began."""
     books, until = cycle.books, cycle.row.until_ms.to_bytes(8, "big")
     judged = replace(cycle.place, time_ms=cycle.row.closing.time_ms)
+    if cycle.place.has(Gate.SHORT_GATHERING):
+        cycle.budget = min(cycle.budget, GATHERING_PIECE)
     for key in [key for key, _ in islice(books.rows(Due, after=cycle.row.cursor), cycle.budget)]:
         if key[:8] > until:
             break

@@ -60,6 +60,9 @@ STOPPED: Final = int(AssetFlag.INACTIVE | AssetFlag.UNAPPROVED | AssetFlag.QUARA
 """Flags of an asset that nobody can pay in."""
 PIECE: Final = 256
 """The cost after which a piece of work ends, unless a block allows less."""
+GATHERING_PIECE: Final = 8
+"""The same for gathering, from rules version 5 on. The core leaves a whole piece to Python if one instruction in it is
+unusual, so long pieces would let a few held trades take a whole market off the bulk path."""
 _INVERTED: Final = bytes(range(255, -1, -1))
 
 
