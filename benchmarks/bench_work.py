@@ -39,7 +39,7 @@ from p2pledger.ledger.tables import Holding, Table, holding_key
 from p2pledger.ledger.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import OPERATIONS, Transfer, read_operation
-from p2pledger.primitives.chain.work import COSTS, DEFAULT_WORK, DUE_WORK, LEGS_INCLUDED, WORK
+from p2pledger.primitives.chain.work import COSTS, DUE_WORK, LEGS_INCLUDED
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Instruct, Leg, LockInstruction, Origin, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -82,7 +82,7 @@ def executed(version: core.Version, place: BlockContext, data: bytes) -> core.Ve
         books = Books(branch)
         for signer in rule.must_sign(books, operation):
             books.account(signer)
-        DueBudget(1).take(books, operation, 0)
+        DueBudget(1).take(books, operation, 0, place.rules_version)
         rule.execute(books, operation, place)
         books.post(branch)
         version = branch.commit()
@@ -96,8 +96,9 @@ def timed(stage: Stage, operations: Sequence[Operation], *, must_succeed: bool =
     version, cases = stage.version, []
     for operation in operations:
         name, data = operation_name(type(operation)), encode(operation.values())
-        fixed, by_byte = WORK.get(name, DEFAULT_WORK)
-        charged = fixed + by_byte * len(data) + DUE_WORK * DueBudget(1).take(Books(version), operation, 0)
+        fixed, by_byte = struct.unpack_from(">II", COSTS, 8 * operation.code)
+        large = DueBudget(1).take(Books(version), operation, 0, place.rules_version)
+        charged = fixed + by_byte * len(data) + DUE_WORK * large
         run = partial(executed, version, place, data)
         cases.append(Case(name, fastest_us(run), charged, len(data)))
         before, version = version, run()

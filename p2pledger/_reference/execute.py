@@ -14,6 +14,8 @@ TABLE_HOLDINGS = 3
 TABLE_LOCKS = 4
 TABLE_REPLAY = 8
 TABLE_NATIVE = 9
+TABLE_SHARED = 63
+FLAGGING_KEY = bytes((110,)) + bytes(80)
 
 # The reason codes that plain transactions can end with. A test holds them against the one table
 # in p2pledger.primitives.reasons, which this floor must not import.
@@ -201,6 +203,12 @@ def _apply(overlay: _Overlay, operation: tuple[int, bytes, bytes, bytes, int], i
         lock[0] -= amount
         source[1] -= amount
         source[0] += amount
+
+
+def is_flagging(tables: Tables) -> bool:
+    """Whether every asset counts as flagged, because the flags of permissions are being updated."""
+    has_table = len(tables.widths) > TABLE_SHARED and tables.widths[TABLE_SHARED] == len(FLAGGING_KEY)
+    return has_table and tables.get(TABLE_SHARED, FLAGGING_KEY) is not None
 
 
 def meets_flags(tables: Tables, data: bytes, row: Row) -> bool:

@@ -12,7 +12,14 @@ from types import TracebackType
 from typing import Self
 
 from p2pledger._reference.arguments import as_bytes, as_index, as_limit, as_uint64, as_width
-from p2pledger._reference.execute import PLAIN_WIDTHS, TABLE_NATIVE, Undecided, execute_transaction, meets_flags
+from p2pledger._reference.execute import (
+    PLAIN_WIDTHS,
+    TABLE_NATIVE,
+    Undecided,
+    execute_transaction,
+    is_flagging,
+    meets_flags,
+)
 from p2pledger._reference.pretrade import check_trades
 from p2pledger._reference.scan import Columns
 from p2pledger._reference.tree import Tables, differences
@@ -312,6 +319,8 @@ class Branch:
             for table, width in PLAIN_WIDTHS.items():
                 if tables.widths[table] != width and (due or table != TABLE_NATIVE):
                     raise ValueError(f"table {table} must have keys of {width} bytes")
+            if is_flagging(tables):
+                return first
             room = UINT64_MAX  # for what is paid in this call: no state that grew by the rules exceeds it
             for i in range(first, columns.count):
                 row = columns._rows[i]

@@ -114,15 +114,17 @@ def _stored(state: Readable, table: Table, prefix: bytes, after: bytes | None) -
 
 def validators_in_force(state: Readable, epoch: int) -> Validators:
     """The validators of an epoch: the row of VALIDATORS with the greatest number that is not above it."""
-    newest: bytes | None = None
-    after: bytes | None = None
-    while page := state.scan(Table.VALIDATORS, after=after, limit=_PAGE):
-        rows = [row for key, row in page if key <= validators_key(epoch)]
-        newest = rows[-1] if rows else newest
-        if len(rows) < _PAGE:
-            break
-        after = page[-1][0]
-    assert newest is not None, "the state is broken: no validators were ever set"
+    rows = [each for each in state.scan(Table.VALIDATORS, limit=_FIRST_PAGE) if each[0] <= validators_key(epoch)]
+    assert rows, "the state is broken: no validators were ever set"
+    key, newest = rows[-1]
+    last = epoch if len(rows) == _FIRST_PAGE else 0
+    while (found := int.from_bytes(key, "big")) < last:  # A table can only be read forwards, so bisect.
+        middle = (found + last) // 2
+        page = state.scan(Table.VALIDATORS, after=validators_key(middle), limit=1)
+        if page and page[0][0] <= validators_key(last):
+            key, newest = page[0]
+        else:
+            last = middle
     return ValidatorsRow.decode(newest).validators(epoch)
 
 

@@ -8,6 +8,9 @@ are left to execution, which refuses with ``block_full`` and leaves no trace:
 * An operation is *large* in a way that its bytes do not show: it goes through the many legs of an instruction, or the
   holders of an asset. It uses what due work has left of ``due_per_block``.
 * A simple transaction meets flags, and the block's budget for these is spent (``surcharges.py``).
+
+The same refusal defers transactions while record dates are overdue (``corporate_actions/record_dates.py``), and
+acquisitions of an asset while its holders are counted (``conditions/holders.py``).
 """
 
 from __future__ import annotations
@@ -19,11 +22,14 @@ from typing import Final
 
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.holders import MOST_COUNTED
+from p2pledger.ledger.market.features.instruments.holder_rules import HOLDING_PAGE
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.parameters_in_force import CapacityTerms, in_force
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Holding
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_INCLUDED
 from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Affirm, Cancel, LockInstruction, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -82,7 +88,7 @@ class DueBudget:
 
     left: int
 
-    def take(self, books: Books, operation: Operation, taken: int) -> int:
+    def take(self, books: Books, operation: Operation, taken: int, rules_version: int = FIRST_RULES) -> int:
         """Charges an operation of a transaction that has ``taken`` so much before, and returns the new sum."""
         if isinstance(operation, AddLegs | Affirm | Cancel | LockInstruction | Settle):
             row = books.row(InstructionRow, operation.instruction)
@@ -92,7 +98,8 @@ class DueBudget:
             cost = row.leg_count
         elif isinstance(operation, SetHolderRules):
             self._require_some(taken)
-            cost = 1 + sum(1 for _ in islice(books.rows(Holding, operation.asset), MOST_COUNTED)) // _HOLDERS_A_UNIT
+            most = HOLDING_PAGE if Gate.PAGED_HOLDER_COUNTS.applies(rules_version) else MOST_COUNTED
+            cost = 1 + sum(1 for _ in islice(books.rows(Holding, operation.asset), most)) // _HOLDERS_A_UNIT
         else:
             return taken
         self.left -= cost

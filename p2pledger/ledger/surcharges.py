@@ -25,6 +25,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.permissions import presumed_flags
 from p2pledger.ledger.tables import AssetFlag, Table
 from p2pledger.primitives.chain.transactions import Lock, Release, Transaction, Transfer
 from p2pledger.primitives.chain.work import MAX_SIMPLE_OPERATIONS, surcharge_of
@@ -51,7 +52,7 @@ def guarding_of(books: Books, transaction: Transaction) -> Guarding:
     asset_flags = [row.flags for row in map(books.asset, {each.asset for each in operations}) if row is not None]
     if any(row is not None and row.flags for row in accounts) or any(flags & ~_RULED for flags in asset_flags):
         return Guarding.GUARDED
-    return Guarding.RULED if any(asset_flags) else Guarding.UNGUARDED
+    return Guarding.RULED if any(asset_flags) or (asset_flags and presumed_flags(books)) else Guarding.UNGUARDED
 
 
 def _accounts_in(operations: Sequence[Transfer | Lock | Release]) -> Iterator[bytes]:

@@ -165,6 +165,8 @@ class AccountFlag(IntFlag):
     """its party is expelled. No guard asks for it: it concerns what the account signs, and trades in its name"""
     INDEBTED = 16
     """it is the debtor of an open obligation"""
+    MERGING = 32
+    """it has just got an owner, and some of its holdings do not count as the owner's yet"""
 
 
 class AssetFlag(IntFlag):
@@ -188,6 +190,8 @@ class AssetFlag(IntFlag):
     """some trades of it may bring market claims. No guard asks for it: it leaves bulk settlement the others"""
     MATURED = 256
     """the record day of its redemption has ended: no units enter or leave its register"""
+    COUNTING = 512
+    """it has just got holder rules, and not all of its holders are counted yet"""
 
 
 _NAMED_HEAD: Final = b"\x95\x02"

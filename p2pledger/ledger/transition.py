@@ -205,7 +205,7 @@ def _execute(
         for columns, work in zip(batches, works, strict=True):
             codes = bytearray(4 * columns.count)
             at = 0
-            if work > most_work:
+            if work > most_work or due.defers_transactions:
                 codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count
             while at < columns.count:
                 if in_bulk:
@@ -304,8 +304,9 @@ def simulate(
         receipt, _, _, rule = _execute_one(version, signed, place, budget, faults)
     else:
         with version.branch() as branch:
-            run_due(branch, place)
-            receipt, _, _, rule = _execute_one(branch, signed, place, budget, faults)
+            receipt, rule = Receipt(signed.id, int(Reason.BLOCK_FULL), WHOLE_TRANSACTION), ""
+            if not run_due(branch, place).defers_transactions:
+                receipt, _, _, rule = _execute_one(branch, signed, place, budget, faults)
     return Simulation(receipt, height, time_ms, version.generation, version.root(), rule)
 
 
@@ -434,7 +435,7 @@ def _execute_operations(
     for index, operation in enumerate(signed.transaction.operations):
         try:
             if budget is not None:
-                taken = budget.take(books, operation, taken)
+                taken = budget.take(books, operation, taken, place.rules_version)
             RULES[type(operation)].execute(books, operation, place)
         except Refused as refusal:
             return _refusal_at(index, refusal, place)

@@ -10,6 +10,7 @@ import p2pledger
 from p2pledger.ledger.containment import BULK_OPERATIONS
 from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays, MarketClaim
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
+from p2pledger.ledger.market.conditions.permissions import Flagging
 from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds
 from p2pledger.ledger.market.features.netting import cycles
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
@@ -101,6 +102,7 @@ def rendered() -> str:
         ("Buckets of a holding", {f"BUCKET_{bucket.name}": int(bucket) for bucket in Bucket}),
         ("Kinds of due work", {f"DUE_{kind.name}": int(kind) for kind in DueKind}),
         ("The kind of the rows of parked tasks", {"PARKED_TASK": Parked.kind}),
+        ("The kind of the row that stands while flags of permissions are updated", {"FLAGGING": Flagging.kind}),
         ("Roles of parties", {f"ROLE_{number.name}": int(number) for number in RoleNumber}),
         ("Kinds of assets", {f"KIND_{kind.name}": int(kind) for kind in AssetKind}),
         ("What becomes of an instruction after the cut-off", {f"LATE_{kind.name}": int(kind) for kind in Lateness}),

@@ -2,7 +2,7 @@
 
     retire finished records, on a separate budget (``sweep.py``)
     decide and enact the proposals that are due
-    end the record dates that are due
+    end the record dates that are due; if some remain, stop here and defer the block's transactions
     while the first task is due at the block's time, and budget remains:
         dequeue it; run its handler in separate books; add its cost
 
@@ -27,7 +27,11 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.containment import BULK_TASKS, Fault, contain, is_compiled, is_rule_fault
 from p2pledger.ledger.market.catalogue import HANDLERS
 from p2pledger.ledger.market.feature import Handler
-from p2pledger.ledger.market.features.corporate_actions.record_dates import detach_record_dates, end_record_dates
+from p2pledger.ledger.market.features.corporate_actions.record_dates import (
+    detach_record_dates,
+    end_record_dates,
+    is_record_date_overdue,
+)
 from p2pledger.ledger.market.features.faults.parties import parties_of
 from p2pledger.ledger.market.features.governance import progress
 from p2pledger.ledger.market.features.settlement.agreement import schedule_reindexing
@@ -58,6 +62,8 @@ class DueDone:
     """What handlers had to say beside the rows that they wrote (``ledger/report.py``)."""
     faults: tuple[Fault, ...] = ()
     swept: Swept = NOT_SWEPT
+    defers_transactions: bool = False
+    """A record date is overdue, so no units may move in this block."""
 
     @property
     def has_worked(self) -> bool:
@@ -87,6 +93,8 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
     is_idle = first_due_ms is None or first_due_ms > place.time_ms
     if is_idle and not run.told and not run.dropped and not run.faults and backlog_of(books) is None:
         return NOTHING_DUE
+    if _is_paused(branch, place):
+        spent = budget
     while spent < budget:
         if in_bulk:
             cost, settled = branch.settle_due(place.height, place.time_ms, budget - spent, place.rules_version)
@@ -107,7 +115,13 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
         books = Books(branch)
         note_block(books, place, first_due_ms or place.time_ms, next_due_ms(branch))
         books.post(branch)
-    return DueDone(spent, tuple(run.dropped), tuple(run.told), tuple(run.faults))
+    return DueDone(
+        spent, tuple(run.dropped), tuple(run.told), tuple(run.faults), defers_transactions=_is_paused(branch, place)
+    )
+
+
+def _is_paused(branch: core.Branch, place: BlockContext) -> bool:
+    return place.has(Gate.PAGED_RECORD_DATES) and is_record_date_overdue(Books(branch), place)
 
 
 class _Run:

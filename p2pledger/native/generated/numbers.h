@@ -40,6 +40,11 @@ enum {
     GATE_NO_FAULT_NO_PENALTY = 5,
     GATE_PENALTIES_NEVER_LAPSE = 5,
     GATE_AFFIRM_WITHOUT_FEES = 5,
+    GATE_PAGED_RECORD_DATES = 5,
+    GATE_MARKETS_ARE_LIMITED = 5,
+    GATE_PAGED_ENACTMENT = 5,
+    GATE_PAGED_PERMISSIONS = 5,
+    GATE_PAGED_HOLDER_COUNTS = 5,
     GATE_SURCHARGES = 5,
     GATE_RETENTION = 5,
 };
@@ -136,6 +141,7 @@ enum {
     ASSET_RECORDED = 64,
     ASSET_CLAIMS = 128,
     ASSET_MATURED = 256,
+    ASSET_COUNTING = 512,
 };
 
 /* Flags of accounts. */
@@ -145,6 +151,7 @@ enum {
     ACCOUNT_TRUST_LIMITED = 4,
     ACCOUNT_EXPELLED = 8,
     ACCOUNT_INDEBTED = 16,
+    ACCOUNT_MERGING = 32,
 };
 
 /* Kinds of limits. */
@@ -220,11 +227,19 @@ enum {
     DUE_RETRY_FUNDED = 43,
     DUE_WATCH_CUT_OFF = 44,
     DUE_REINDEX_UNMATCHED = 45,
+    DUE_COUNT_HOLDERS = 62,
+    DUE_MERGE_HOLDER = 63,
+    DUE_FLAG_ASSETS = 64,
 };
 
 /* The kind of the rows of parked tasks. */
 enum {
     PARKED_TASK = 0,
+};
+
+/* The kind of the row that stands while flags of permissions are updated. */
+enum {
+    FLAGGING = 110,
 };
 
 /* Roles of parties. */

@@ -5,6 +5,16 @@
 #include "market/holders.h"
 #include "messagepack.h"
 
+/* As presumed_flags in conditions/permissions.py. */
+static uint64_t presumed_flags(struct p2l_assets *assets, const struct p2l_state *state)
+{
+    static const uint8_t KEY[81] = {FLAGGING};
+    struct p2l_span row;
+    if (assets->is_flagging == 0)
+        assets->is_flagging = p2l_state_width(state, SHARED) == sizeof KEY && p2l_state_get(state, SHARED, KEY, &row) ? 1 : -1;
+    return assets->is_flagging > 0 ? ASSET_PERMISSIONED : 0;
+}
+
 struct p2l_asset *p2l_asset_find(struct p2l_assets *assets, const struct p2l_state *state, const uint8_t *name)
 {
     struct p2l_asset *asset = &assets->seen[p2l_key_print(assets->secret, name, 16) % P2L_ASSETS_SEEN];
@@ -19,6 +29,7 @@ struct p2l_asset *p2l_asset_find(struct p2l_assets *assets, const struct p2l_sta
         reader = p2l_reader_over(asset->row);
         asset->is_readable =
             p2l_read_versioned(&reader, 8) && p2l_read_uint(&reader, &asset->flags) && p2l_read_uint(&reader, &asset->kind);
+        asset->flags |= presumed_flags(assets, state);
     }
     return asset;
 }

@@ -21,6 +21,7 @@ struct p2l_asset {
 enum { P2L_ASSETS_SEEN = 16 };
 struct p2l_assets {
     const uint64_t *secret; /* as of books */
+    int is_flagging;        /* 1 while every asset counts as PERMISSIONED, else -1; 0 before it is read */
     struct p2l_asset seen[P2L_ASSETS_SEEN];
 };
 /* What is known of an asset, until another one is asked for. Assets do not change meanwhile. */

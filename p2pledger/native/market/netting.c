@@ -166,6 +166,14 @@ static int plain_legs(const struct cycle *cycle, const uint8_t *id, struct p2l_l
     return count;
 }
 
+static int has_flag(const struct cycle *cycle, const uint8_t *account, uint64_t flag)
+{
+    struct p2l_reader reader;
+    uint64_t flags;
+    return !open_row(cycle, ACCOUNTS, account, &reader) || !p2l_read_versioned(&reader, 3) ||
+           !p2l_read_uint(&reader, &flags) || flags & flag;
+}
+
 /* Counts the legs toward the holder limits of their receivers, or withdraws them. */
 static int promise(const struct cycle *cycle, const struct p2l_leg *legs, int count, int on)
 {
@@ -177,7 +185,7 @@ static int promise(const struct cycle *cycle, const struct p2l_leg *legs, int co
         if (!(asset->flags & ASSET_HOLDERS))
             continue;
         rules = p2l_asset_rules(asset, cycle->present);
-        if (rules == NULL ||
+        if (rules == NULL || has_flag(cycle, leg->taker, ACCOUNT_MERGING) ||
             !(on ? p2l_holders_promise(cycle->present, rules, dealings->books, state, leg->taker, leg->amount)
                  : p2l_holders_withdraw(dealings->books, state, leg->asset, leg->taker, leg->amount)))
             return 0;
@@ -233,10 +241,9 @@ int p2l_names_defaulter(const struct p2l_dealings *dealings, const struct p2l_in
 static int is_in_good_standing(const struct cycle *cycle, const uint8_t *account)
 {
     struct p2l_reader reader;
-    uint64_t flags, cap;
+    uint64_t cap;
     uint8_t key[KEY];
-    if (!open_row(cycle, ACCOUNTS, account, &reader) || !p2l_read_versioned(&reader, 3) ||
-        !p2l_read_uint(&reader, &flags) || flags & ORDERED_ACCOUNT)
+    if (has_flag(cycle, account, ORDERED_ACCOUNT))
         return 0;
     memcpy(begin_key(cycle, NETTING_MEMBER, 16, key), account, 32);
     return !open_row(cycle, NETTING, key, &reader) || (p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &cap) &&

@@ -75,6 +75,11 @@ class Gate(Enum):
     )
     PENALTIES_NEVER_LAPSE = 5, "A penalty waits for its reference price however long that takes."
     AFFIRM_WITHOUT_FEES = 5, "A side may affirm the digest of an instruction without the fees of other parties."
+    PAGED_RECORD_DATES = 5, "Record dates end over several blocks if necessary, and all other business waits for that."
+    MARKETS_ARE_LIMITED = 5, "At most 256 markets have terms of netting."
+    PAGED_ENACTMENT = 5, "A block enacts one costly proposal, and the search for a regulator may take several."
+    PAGED_PERMISSIONS = 5, "A change of permissions applies at once, and a scheduled task updates the flags of assets."
+    PAGED_HOLDER_COUNTS = 5, "Scheduled tasks count the holders of an asset, however many they are."
     SURCHARGES = 5, "A simple transaction is charged little work, and a surcharge at execution if it meets flags."
     RETENTION = 5, "Finished records leave the state after `retention_days`, if the genesis or a vote sets it."
 

@@ -253,7 +253,8 @@ def test_an_order_of_authority_is_counted_and_not_judged(world: World) -> None:
 # Bounds, and a long walk
 
 
-def test_counting_has_a_bound(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_counting_has_a_bound_before_version_5(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    world.rules_version = 4
     monkeypatch.setattr(holder_rules, "MOST_COUNTED", 1)
     world.refuse("holder_limit", rules(), "csdc", rule="at most 1 holdings can be counted at once")
     monkeypatch.setattr(holder_rules, "MOST_COUNTED", 2)

@@ -334,21 +334,23 @@ def holders_behind(books: Books, asset: bytes, mark: bytes) -> Iterator[tuple[by
             yield from customers(account, NOBODY)
 
 
-def end_record_days(books: Books, place: BlockContext) -> None:
+def end_record_days(books: Books, place: BlockContext, budget: int = U64_MAX) -> None:
     """What comes first in a block: from here on the holders of these assets are known, whatever moves then.
 
-    It does not wait its turn among the due work, for a transaction of the same block could be before it.
+    It does not wait its turn among the due work, for a transaction of the same block could be before it. It stops
+    when ``budget`` is spent: a record date costs the number of its asset's open actions.
     """
     if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and books.row(Resumed, Resumed.key()) is None:
         if any(books.rows(ActionOf)):
             books.put(Resumed, Resumed.key(), Resumed())
             schedule(books, place.time_ms + 1, DueKind.RESUME_ACTIONS, bytes(32))
     for key, _ in books.rows(RecordDay):
-        if int.from_bytes(key[1:9], "big") > place.time_ms:
+        if int.from_bytes(key[1:9], "big") > place.time_ms or budget <= 0:
             break
         identifier = key[9:41]
         row = require_action(books, identifier)
         books.put(RecordDay, key, None)
+        budget -= len(open_actions_of(books, row.terms.asset))
         if row.terms.kind is ActionKind.REDEMPTION:
             due = payment_for(row.terms, circulating(books, row.terms.asset))
             put_action(books, identifier, replace(row, status=ActionStatus.RECORDED, due=due))
@@ -358,6 +360,8 @@ def end_record_days(books: Books, place: BlockContext) -> None:
         put_action(books, identifier, replace(row, status=ActionStatus.RECORDING))
         set_asset_flag(books, row.terms.asset, AssetFlag.RECORDED, True)
         set_claim_days(books, row.terms.asset)
+        if place.has(Gate.PAGED_RECORD_DATES):  # If this date was parked, the task may have run in vain.
+            schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
 
 
 def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> bool:

@@ -16,6 +16,12 @@ A locked instruction must settle regardless of other activity. Its deliveries ar
 promised units and prospective holders count toward the limits for everyone else. Settlement fulfils the promise without
 further validation; any other outcome withdraws it.
 
+From rules version 5 on, scheduled tasks finish the two changes that touch many sums. Flags keep the core out meanwhile.
+
+* New rules: the holdings are counted in key order, and the sums cover those up to a cursor. Conditions on holders apply
+  at once. Limits cannot be validated yet, so acquisitions under a limit are deferred, and the task precedes all others.
+* A registered account: its sums merge into its owner's asset by asset, and before any change to one of them.
+
 The core validates the same rows (``native/market/holders.c``): keep both in sync.
 """
 
@@ -23,19 +29,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import islice
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import claims
 from p2pledger.ledger.market.conditions.claims import HolderRules, rule_name
+from p2pledger.ledger.market.conditions.corporate_actions import holders_behind
 from p2pledger.ledger.market.conditions.custody import beneficiaries_of, is_omnibus
 from p2pledger.ledger.market.conditions.instruments import circulating, instrument_of
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.holdings.buckets import Bucket
+from p2pledger.ledger.market.holdings.flags import set_account_flag, set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.ledger.tables import NOBODY, AssetFlag, Holding, Table, TableRow
+from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag, Holding, PartRow, Table, TableRow
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.instruments import PARTS_PER_MILLION
@@ -61,7 +70,7 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 MOST_COUNTED: Final = 20_000
-"""Most holdings of an asset that one operation counts: rules about more holders are set before they are so many."""
+"""Before rules version 5: the most holdings that an asset may have when its holder rules begin or end."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +88,27 @@ class HolderSum(TableRow):
     def __post_init__(self) -> None:
         assert min(self.amount, self.promised) >= 0, "the sum of a holder is negative"
         assert max(self.amount, self.promised) <= U64_MAX, "the sum of a holder is out of range"
+
+
+@dataclass(frozen=True, slots=True)
+class Counting(PartRow):
+    """Under an asset: its sums cover the holdings up to this account and customer, or are being deleted."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 111
+
+    counted_to: bytes = b""
+    is_clearing: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Merging(PartRow):
+    """Under an account: its sums have merged into its owner's up to this asset."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 112
+
+    merged_to: bytes = b""
 
 
 _NOTHING: Final = HolderSum()
@@ -123,6 +153,55 @@ def change(books: Books, asset: bytes, holder: bytes, by: int, promised: int = 0
         put_sum(books, asset, NOBODY, HolderSum(count.amount + held, count.promised + coming))
 
 
+def change_for(books: Books, asset: bytes, account: bytes, by: int, promised: int = 0, customer: bytes = b"") -> None:
+    """As ``change``, for the holder of an account's units, or of a customer's share in it."""
+    row, house = books.account(account), holder_of(books, account)
+    if row is not None and row.flags & AccountFlag.MERGING.value:
+        _merge(books, asset, account)
+    if require_asset(books, asset).flags & AssetFlag.COUNTING.value:
+        counted_to = (books.row(Counting, Counting.key(asset)) or Counting()).counted_to
+        by = by if account <= counted_to else 0
+        customer = customer if account + customer <= counted_to else b""
+    change(books, asset, customer or house, by, promised)
+
+
+def _merge(books: Books, asset: bytes, account: bytes) -> None:
+    if (row := sum_of(books, asset, account)) != _NOTHING:
+        change(books, asset, account, -row.amount, -row.promised)
+        change(books, asset, holder_of(books, account), row.amount, row.promised)
+
+
+def merge_next(books: Books, account: bytes, limit: int | None) -> bool:
+    """Count an account's holdings of the next assets as its new owner's. Return whether assets remain."""
+    after = (books.row(Merging, Merging.key(account)) or Merging()).merged_to
+    assets = [asset for asset, _ in islice(books.rows(HolderRules, after=after or None), limit)]
+    for asset in assets:
+        _merge(books, asset, account)
+    has_more = len(assets) == limit
+    books.put(Merging, Merging.key(account), Merging(assets[-1]) if has_more else None)
+    set_account_flag(books, account, AccountFlag.MERGING, has_more)
+    return has_more
+
+
+def count_next(books: Books, asset: bytes, row: Counting, limit: int | None) -> bool:
+    """Count the next holdings of an asset, or delete its next sums. Return whether more remain."""
+    if row.is_clearing:
+        keys = [key for key, _ in islice(books.rows(HolderSum, asset), limit)]
+        for key in keys:
+            books.put(HolderSum, key, None)
+        books.put(Counting, Counting.key(asset), row if len(keys) == limit else None)
+        return len(keys) == limit
+    page = list(islice(holders_behind(books, asset, row.counted_to), limit))
+    has_more = len(page) == limit
+    books.put(Counting, Counting.key(asset), Counting(page[-1][0] + page[-1][1]) if has_more else None)
+    set_asset_flag(books, asset, AssetFlag.COUNTING, has_more)
+    for account, customer, units in page:
+        change_for(books, asset, account, units, customer=customer)
+        if customer:  # So far the share has counted as the house's.
+            change_for(books, asset, account, -units)
+    return has_more
+
+
 def _is_coming(row: HolderSum) -> int:
     return int(row.amount == 0 and row.promised > 0)
 
@@ -141,6 +220,8 @@ def judge(
     claims.judge(books, place, asset, holder)
     if holder_of(books, require_asset(books, asset).issuer) == holder:
         return
+    if (rules.most_holders or rules.most_share_ppm) and require_asset(books, asset).flags & AssetFlag.COUNTING.value:
+        raise Refused(Reason.BLOCK_FULL, rule=rule_name(asset, "holders are being counted"))
     present = sum_of(books, asset, holder)
     if rules.most_holders and present == _NOTHING:
         count = holder_count(books, asset)
@@ -160,13 +241,13 @@ def judge(
 def promise(books: Books, asset: bytes, account: bytes, amount: int) -> None:
     """A locked instruction will bring the account so much: it counts from now on. To be judged before."""
     if is_counted(books, asset):
-        change(books, asset, holder_of(books, account), 0, amount)
+        change_for(books, asset, account, 0, amount)
 
 
 def withdraw(books: Books, asset: bytes, account: bytes, amount: int) -> None:
     """What was promised will not come."""
     if is_counted(books, asset):
-        change(books, asset, holder_of(books, account), 0, -amount)
+        change_for(books, asset, account, 0, -amount)
 
 
 class HolderGuard:
@@ -194,10 +275,10 @@ class HolderGuard:
         if source == target:
             return
         if source is not None:
-            change(books, asset, holder_of(books, source), -amount)
+            change_for(books, asset, source, -amount)
         if target is not None:
             kept = movement.cause is Cause.SETTLEMENT and movement.source_spot.bucket is Bucket.SETTLING
-            change(books, asset, holder_of(books, target), amount, -amount if kept else 0)
+            change_for(books, asset, target, amount, -amount if kept else 0)
 
 
 def recount(books: Books, asset: bytes, most: int = U64_MAX) -> dict[bytes, int]:
@@ -224,8 +305,20 @@ def recount(books: Books, asset: bytes, most: int = U64_MAX) -> dict[bytes, int]
 def miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
     """(asset, holder, what, expected, found) wherever sums and counters are not what holdings and shares say.
 
-    It reads all of them: for checks, not for clients.
+    It reads all of them: for checks, not for clients. Unfinished counts and merges are checked by their results.
     """
+    mark = books.mark()
+    try:
+        for key, row in list(books.rows(Counting)):
+            count_next(books, key[1:17], row, None)
+        for key, _ in list(books.rows(Merging)):
+            merge_next(books, key[1:33], None)
+        return _miscounts(books)
+    finally:
+        books.back_to(mark)
+
+
+def _miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
     found: list[tuple[bytes, bytes, str, int, int]] = []
     kept: dict[bytes, dict[bytes, HolderSum]] = {}
     for key, row in books.rows(HolderSum):

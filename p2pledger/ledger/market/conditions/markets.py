@@ -32,6 +32,8 @@ __all__ = [
 
 MOST_MEMBERS: Final = 1_024
 """Members of one market. The cover of one of them is shared among all others in one block."""
+MAX_MARKETS: Final = 256
+"""Markets with terms of netting, from rules version 5 on. The end of a record date reads them all."""
 DEFAULT_KIND: Final = 10
 """The kind of a default's row (``features/netting/defaults.py``), which settlement and the core test for."""
 _COVER: Final = b"netting cover".ljust(16, b"\0")

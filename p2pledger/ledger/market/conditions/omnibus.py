@@ -26,7 +26,6 @@ from p2pledger.ledger.market.conditions.custody import (
     is_omnibus,
 )
 from p2pledger.ledger.market.conditions.held import holds_on
-from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -55,10 +54,10 @@ def _change_share(books: Books, account: bytes, asset: bytes, party: bytes, by: 
 
 def reallocate(books: Books, account: bytes, asset: bytes, source: bytes, target: bytes, amount: int) -> None:
     """Moves a share between beneficiaries, of whom b"" is the house, and counts holders. It asks nobody."""
-    house, counted = holder_of(books, account), holders.is_counted(books, asset)
+    counted = holders.is_counted(books, asset)
     for party, by in ((source, -amount), (target, amount)):
         if counted:
-            holders.change(books, asset, party or house, by)
+            holders.change_for(books, asset, account, by, customer=party)
         if party:
             _change_share(books, account, asset, party, by)
 

@@ -14,6 +14,9 @@ core executes plain operations (transfer, lock, issue, redeem) in bulk without c
 of a permission on these operations therefore have the flag PERMISSIONED, and a guard checks them. Releasing a lock is
 always permitted, subject to regulatory orders: it returns the owner's own units.
 
+From rules version 5 on, a scheduled task updates these flags if there are many assets. Until it has finished, every
+asset counts as flagged, so a permission still applies from its own transaction on.
+
 The core validates the same rows (``native/market/conditions.c``): keep both in sync.
 """
 
@@ -21,7 +24,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import lru_cache
-from itertools import compress
+from itertools import compress, islice
 from operator import not_
 from typing import TYPE_CHECKING, ClassVar, Final, Self
 
@@ -30,12 +33,14 @@ from p2pledger.ledger.books import Books, decoded_row
 from p2pledger.ledger.market.conditions.instruments import class_of, holds_until
 from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.conditions.rulebook import Article, article_of, as_voted
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag, Party, Table, TableRow, register_of
+from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag, PartRow, Party, Table, TableRow, register_of
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.parties import Effect, Role, RoleNumber, SetPermission
 from p2pledger.primitives.reasons import Reason
@@ -66,6 +71,7 @@ MOST_PERMISSIONS: Final = 256
 PLAIN: Final = frozenset(kind.code for kind in (tx.Transfer, tx.Lock, tx.Issue, tx.Redeem))
 """Plain operations, for which a guard asks; others below 32 need no permission of the ledger."""
 
+ASSET_PAGE: Final = 64
 _FIRST_MARKET_CODE: Final = 32
 """Code from which on operations are the market's, and their rules ask for permission."""
 _ROLE_NAMES: Final = tuple(number.name.lower() for number in sorted(RoleNumber))
@@ -113,6 +119,19 @@ class Permission(TableRow):
 
 _decode_permission = lru_cache(maxsize=4 * MOST_PERMISSIONS)(Permission.decode)
 """Rows are values: the same bytes are the same permission, whichever state they were read from."""
+
+
+@dataclass(frozen=True, slots=True)
+class Flagging(PartRow):
+    """A single row: the flag PERMISSIONED may be out of date on the assets after this one. Both cores read its key."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 110
+
+    after: bytes = b""
+
+
+_FLAGGING: Final = Flagging.key()
 
 
 @dataclass(frozen=True, slots=True)
@@ -268,13 +287,13 @@ def is_permissioned(books: Books, asset: bytes, instrument_class: str | None = N
     """Whether a permission names a plain operation on this asset: then it carries the flag PERMISSIONED."""
     if instrument_class is None:
         instrument_class = class_of(books, asset)
-    register = register_of(asset)
-    return any(
-        permission.covers(operation, instrument_class, register)
-        for _, permission in permissions_of(books)
-        for operation in permission.operations
-        if operation in PLAIN
-    )
+    rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
+    return any(_in_scope(rows, operation, instrument_class, register_of(asset)) for operation in PLAIN)
+
+
+def presumed_flags(books: Books) -> int:
+    """Return the flags that every asset counts as having."""
+    return 0 if books.row(Flagging, _FLAGGING) is None else int(AssetFlag.PERMISSIONED)
 
 
 def flags_at_birth(books: Books, asset: bytes) -> int:
@@ -305,12 +324,19 @@ class PermissionGuard:
         pass
 
 
-def _flag_assets(books: Books, permission: Permission) -> None:
+def _flag_assets(books: Books, place: BlockContext | None, permission: Permission) -> None:
     """Brings the flags of all assets up to date that a permission covers by one of its plain operations."""
     plain = [operation for operation in permission.operations if operation in PLAIN]
     if not plain:
         return
-    for asset in [asset for asset, _ in books.rows(Asset)]:
+    limit = ASSET_PAGE if place is not None and place.has(Gate.PAGED_PERMISSIONS) else None
+    assets = [asset for asset, _ in islice(books.rows(Asset), limit)]
+    if place is not None and len(assets) == limit:
+        if books.row(Flagging, _FLAGGING) is None:
+            schedule(books, place.time_ms, DueKind.FLAG_ASSETS, NOBODY)
+        books.put(Flagging, _FLAGGING, Flagging())
+        return
+    for asset in assets:
         if permission.covers(plain[0], class_of(books, asset), register_of(asset)):
             set_asset_flag(books, asset, AssetFlag.PERMISSIONED, is_permissioned(books, asset))
 
@@ -341,16 +367,16 @@ def put_permission(books: Books, place: BlockContext, operation: SetPermission, 
     if is_trial:
         return
     if present is not None:
-        _flag_assets(books, present)
-    _flag_assets(books, permission)
+        _flag_assets(books, place, present)
+    _flag_assets(books, place, permission)
 
 
-def drop_permission(books: Books, name: str, *, is_trial: bool = False) -> None:
+def drop_permission(books: Books, name: str, *, is_trial: bool = False, place: BlockContext | None = None) -> None:
     """Takes it away, whoever has set it."""
     present = require_permission(books, name)
     books.put(Permission, permission_key(name), None)
     if not is_trial:
-        _flag_assets(books, present)
+        _flag_assets(books, place, present)
 
 
 def require_permission(books: Books, name: str) -> Permission:

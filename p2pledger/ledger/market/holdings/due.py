@@ -57,6 +57,9 @@ class DueKind(IntEnum):
     RETRY_FUNDED = 43
     WATCH_CUT_OFF = 44
     REINDEX_UNMATCHED = 45
+    COUNT_HOLDERS = 62
+    MERGE_HOLDER = 63
+    FLAG_ASSETS = 64
 
 
 @dataclass(frozen=True, slots=True)

@@ -140,12 +140,12 @@ def test_an_activation_in_the_far_future_does_not_block_upgrades_for_ever():
     world.refuse("bad_activation", proposal(to.ActivateRules(NEWEST_RULES + 1, 1_000)), "csdc")
 
 
-def test_a_trial_goes_through_no_assets_and_no_accounts():
+def test_a_trial_goes_through_no_assets_and_only_counts_accounts():
     world = council()
     state = Mock(wraps=world.version)
     try_changes(Books(state), world.place, [replace(DENIAL, party=BOB), to.DropPermission("stop"), to.ExpelMember(BOB)])
     scanned = {call.args[0] for call in state.scan.call_args_list}
-    assert scanned == {Table.VALIDATORS, Table.PERMISSIONS, Table.GOVERNANCE}
+    assert scanned == {Table.VALIDATORS, Table.PERMISSIONS, Table.GOVERNANCE, Table.PARTY_ACCOUNTS}
 
 
 def test_the_manual_lists_the_changes_by_code_with_their_fields():

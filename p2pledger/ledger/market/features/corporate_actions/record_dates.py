@@ -1,8 +1,14 @@
-"""Ends record dates at the start of a block: all together, or one at a time after a fault."""
+"""Ends record dates at the start of a block: all together, or one at a time after a fault.
+
+No units may move between the end of a record date and the flag that guards its asset. From rules version 5 on a block
+does a bounded part of this work. If a record date is still overdue then, the block runs no scheduled tasks and defers
+its transactions with ``block_full``. Nothing can add work meanwhile, so the pause ends.
+"""
 
 from __future__ import annotations
 
 from itertools import takewhile
+from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import (
@@ -11,17 +17,30 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     end_record_days,
     require_action,
 )
-from p2pledger.ledger.market.features.netting.closing import pay_out_before_record_days
+from p2pledger.ledger.market.features.netting.closing import finish_pay_outs, pay_out_before_record_days
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind, schedule
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
+
+MAX_STEPS: Final = 1_024
+"""The netting pay-outs and open corporate actions that one block handles for record dates."""
 
 
 def end_record_dates(books: Books, place: BlockContext) -> None:
     """Complete the netting pay-outs of the assets whose record date has passed, and end these record dates."""
     if books.is_empty(RecordDay.table):  # Every block comes here, and one scan is cheaper than three.
         return
-    pay_out_before_record_days(books, place)
-    end_record_days(books, place)
+    if not place.has(Gate.PAGED_RECORD_DATES):
+        pay_out_before_record_days(books, place)
+        end_record_days(books, place)
+    elif not is_record_date_overdue(books, place) or finish_pay_outs(books, place, MAX_STEPS):
+        end_record_days(books, place, MAX_STEPS)
+
+
+def is_record_date_overdue(books: Books, place: BlockContext) -> bool:
+    """Return whether a record date has passed, and the ledger has not ended it yet."""
+    first = None if books.is_empty(RecordDay.table, RecordDay.prefix()) else next(books.rows(RecordDay), None)
+    return first is not None and int.from_bytes(first[0][1:9], "big") <= place.time_ms
 
 
 def detach_record_dates(books: Books, place: BlockContext) -> list[DueItem]:

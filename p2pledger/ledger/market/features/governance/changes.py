@@ -30,7 +30,7 @@ from p2pledger.ledger.parameters_in_force import change_parameters
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.rules_in_force import RulesRow, newest_and_earliest
 from p2pledger.ledger.tables import NOBODY
-from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
@@ -82,13 +82,19 @@ def try_changes(books: Books, place: BlockContext, changes: Sequence[Change]) ->
     """Refused where ``make_changes`` would be. Nothing is written."""
     mark = books.mark()
     try:
-        make_changes(books, place, changes, is_trial=True)
+        with suppress(members.SearchUnfinished):  # Enactment will finish the search.
+            make_changes(books, place, changes, is_trial=True)
     finally:
         books.back_to(mark)
 
 
-def make_changes(books: Books, place: BlockContext, changes: Sequence[Change], *, is_trial: bool = False) -> int:
-    """Returns the height from which all are in force. Refused with half of them written: the caller goes back."""
+def make_changes(
+    books: Books, place: BlockContext, changes: Sequence[Change], *, is_trial: bool = False, searched_to: bytes = b""
+) -> int:
+    """Return the height from which all are in force. On ``Refused`` or ``SearchUnfinished`` the caller rolls back."""
+    if place.has(Gate.PAGED_ENACTMENT):
+        flagged = [change.member for change in changes if isinstance(change, to.ExpelMember | to.ReinstateMember)]
+        members.require_few_accounts(books, flagged)
     seats, effective = Seats(books, place), place.height
     parameters: dict[str, int] = {}
     touched = [change.member for change in changes if isinstance(change, to.SetRoles | to.ExpelMember)]
@@ -110,11 +116,14 @@ def make_changes(books: Books, place: BlockContext, changes: Sequence[Change], *
             case _:
                 _make(books, place, change, is_trial)
     effective = max(effective, seats.finish())
-    if regulators and not any(has_role(books, member, Role.REGULATOR) for member in regulators):
+    needs_regulator = bool(regulators) and not any(has_role(books, member, Role.REGULATOR) for member in regulators)
+    if needs_regulator and not place.has(Gate.PAGED_ENACTMENT):
         members.require_regulator(books)
     if parameters:  # Limits nest, so they are judged together.
         change_parameters(books, place, parameters)
         effective = max(effective, place.height + 1)
+    if needs_regulator and place.has(Gate.PAGED_ENACTMENT):  # Last, so that a trial has checked all else.
+        members.find_regulator(books, searched_to)
     return min(effective, U64_MAX)
 
 
@@ -134,7 +143,7 @@ def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> 
         case to.SetPermission():
             _set_permission(books, place, change, is_trial)
         case to.DropPermission(name):
-            permissions.drop_permission(books, name, is_trial=is_trial)
+            permissions.drop_permission(books, name, is_trial=is_trial, place=place)
         case to.SetArticle():
             _set_article(books, place, change)
         case to.SetBylaw(name, text):

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
 from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, require_distinct, take_name
 from p2pledger.ledger.market.conditions.membership import MemberRow, ReaderRow, is_expelled, require_unexpelled
-from p2pledger.ledger.market.conditions.parties import accounts_of, party_named
+from p2pledger.ledger.market.conditions.parties import MOST_ACCOUNTS, accounts_of, party_named
 from p2pledger.ledger.market.features.governance.rows import OperatorRow
 from p2pledger.ledger.market.holdings.flags import set_account_flag
 from p2pledger.ledger.rule import Refused
@@ -32,6 +33,7 @@ __all__ = [
     "set_roles",
 ]
 
+PARTY_PAGE: Final = 512
 _MOST_ADMITTED: Final = 1_024
 """Members that votes have admitted, and as many readers: a handshake may have to look at all of them."""
 _OFFICES: Final = (Role.REGULATOR, Role.AUDITOR, Role.OPERATOR)
@@ -89,6 +91,30 @@ def require_regulator(books: Books) -> None:
     """``locks_out`` unless some party is a regulator."""
     if not any(Role.REGULATOR in party.roles for _, party in books.rows(Party)):
         raise Refused(Reason.LOCKS_OUT, "no regulator would be left")
+
+
+class SearchUnfinished(Exception):
+    """One page of parties has no regulator. The search continues after ``party``."""
+
+    def __init__(self, party: bytes) -> None:
+        self.party = party
+
+
+def find_regulator(books: Books, after: bytes) -> None:
+    """As ``require_regulator``, for one page of the parties; ``SearchUnfinished`` if that does not decide it."""
+    page = list(islice(books.rows(Party, after=after or None), PARTY_PAGE))
+    if any(Role.REGULATOR in party.roles for _, party in page):
+        return
+    if len(page) == PARTY_PAGE:
+        raise SearchUnfinished(page[-1][0])
+    raise Refused(Reason.LOCKS_OUT, "no regulator would be left")
+
+
+def require_few_accounts(books: Books, members: Sequence[bytes]) -> None:
+    """``bad_proposal`` if one block cannot flag all accounts of these members. Any two members fit."""
+    accounts = (account for member in members for account in accounts_of(books, member))
+    if next(islice(accounts, 2 * MOST_ACCOUNTS, None), None) is not None:
+        raise Refused(Reason.BAD_PROPOSAL, f"its members have over {2 * MOST_ACCOUNTS} accounts: split it")
 
 
 def admit_reader(books: Books, change: AdmitReader) -> None:

@@ -2,11 +2,16 @@
 
 Governance has its own timers, which a block checks before any scheduled task. So a long settlement queue delays no
 deadline, nor a vote that would shorten that queue. Its scheduled tasks only trigger a block.
+
+From rules version 5 on a block enacts no further proposal after one about members, readers or permissions, which read
+many rows. A proposal takes effect in one block or not at all: while the search for a remaining regulator continues, it
+only stores its position.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice, takewhile
 from typing import Final
 
@@ -14,6 +19,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.membership import MemberRow
 from p2pledger.ledger.market.features.governance.changes import decoded, make_changes, questions_of
 from p2pledger.ledger.market.features.governance.count import verdict_of
+from p2pledger.ledger.market.features.governance.members import SearchUnfinished
 from p2pledger.ledger.market.features.governance.rows import (
     HeightRow,
     OptionsRow,
@@ -28,7 +34,9 @@ from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import NOBODY, Table
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import Change, Question, SeatValidator
 from p2pledger.primitives.names import account_named
 from p2pledger.primitives.reasons import Reason
@@ -38,6 +46,16 @@ __all__ = ["advance_proposals", "count_votes", "require_powers", "wake"]
 
 _MOST_STEPS: Final = 8
 """Timers of each kind that one block serves. The others follow in the next."""
+_COSTLY: Final = (
+    to.AdmitMember,
+    to.SetRoles,
+    to.ExpelMember,
+    to.ReinstateMember,
+    to.AdmitReader,
+    to.DropReader,
+    to.SetPermission,
+    to.DropPermission,
+)
 _BY_HEIGHT: Final = HeightRow.prefix()
 _BY_TIME: Final = TimerRow.prefix()
 
@@ -58,8 +76,25 @@ def advance_proposals(books: Books, place: BlockContext) -> None:
 
 def reached_timers(books: Books, place: BlockContext) -> Iterator[bytes]:
     """Yield the keys of the timers that this block serves."""
+    is_spent = False
     for kind, reached in ((HeightRow, place.height), (TimerRow, place.time_ms)):
-        yield from _reached(books, kind, reached)
+        for timer in _reached(books, kind, reached):
+            changes = _ready_changes(books, place, timer) if place.has(Gate.PAGED_ENACTMENT) else []
+            if not (changes and is_spent):
+                yield timer
+            is_spent |= any(isinstance(change, _COSTLY) for change in changes)
+
+
+def _ready_changes(books: Books, place: BlockContext, timer: bytes) -> list[Change]:
+    """Return the changes that serving this timer would enact."""
+    row, stored = (
+        books.row(ProposalRow, ProposalRow.key(timer[9:17])),
+        books.row(OptionsRow, OptionsRow.key(timer[9:17])),
+    )
+    if row and stored and row.line.status is ProposalStatus.ACCEPTED and place.height >= row.line.earliest_height:
+        with suppress(Refused):
+            return decoded(stored.options[row.winner - 1].changes, place.rules_version)
+    return []
 
 
 def advance_timer(books: Books, place: BlockContext, timer: bytes) -> None:
@@ -148,7 +183,11 @@ def _enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
         elif unasked := questions.difference(rule.question for rule in row.rules):
             raise Refused(Reason.BAD_PROPOSAL, f"it has become a question of {min(unasked).name.lower()}")
         _require_same_holders(books, changes, row.line.made_height)
-        effective = make_changes(books, place, changes)
+        effective = make_changes(books, place, changes, searched_to=row.searched_to)
+    except SearchUnfinished as unfinished:
+        books.back_to(mark)
+        books.put(ProposalRow, ProposalRow.key(eight(row.line.number)), replace(row, searched_to=unfinished.party))
+        return
     except Refused as refusal:
         books.back_to(mark)
         why = ": ".join(filter(None, (refusal.reason.title, refusal.rule)))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.membership import is_expelled
@@ -12,6 +12,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.changes import DesignateOperator, Method, Question, SetVotingRule
 from p2pledger.primitives.market.governance import Option
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus, VoterLine
+from p2pledger.primitives.schema.forms import since
 
 __all__ = [
     "BylawRow",
@@ -74,6 +75,8 @@ class ProposalRow(_Row):
     rules: tuple[SetVotingRule, ...]
     voters: tuple[VoterLine, ...]
     winner: int
+    searched_to: Annotated[bytes, since(5)] = b""
+    """The last party that its enactment has read in search of a remaining regulator."""
 
 
 @dataclass(frozen=True, slots=True)

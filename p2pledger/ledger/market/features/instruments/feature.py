@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.ledger.market.conditions.claims import HolderRules
-from p2pledger.ledger.market.conditions.holders import HolderSum
+from p2pledger.ledger.market.conditions.holders import Counting, HolderSum
 from p2pledger.ledger.market.conditions.instruments import Accreditation, InstrumentRow
 from p2pledger.ledger.market.conditions.venues import Venue
 from p2pledger.ledger.market.feature import (
@@ -15,6 +15,7 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.instruments import holder_rules, listing, mirrors, reports, views
 from p2pledger.ledger.market.features.instruments.retention import RETENTIONS
+from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import (
     AssetName,
@@ -25,9 +26,9 @@ _NO_UNITS: Final = NotApplicable("it describes and restricts assets, and moves n
 
 INSTRUMENTS: Final = Feature(
     name="instruments",
-    rows=(InstrumentRow, Accreditation, Venue, HolderRules, HolderSum, mirrors.Statement),
+    rows=(InstrumentRow, Accreditation, Venue, HolderRules, HolderSum, Counting, mirrors.Statement),
     rules={**listing.RULES, **holder_rules.RULES, **mirrors.RULES},
-    scheduled_tasks={},
+    scheduled_tasks={DueKind.COUNT_HOLDERS: holder_rules.count_holders},
     views=(View("breaks", views.breaks, (AssetName("asset", optional=True), Switch("all")), Tells.PUBLIC),),
     invariants=(),
     encumbrancers=_NO_UNITS,

@@ -9,14 +9,19 @@ from typing import Any, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.claims import HolderRules
-from p2pledger.ledger.market.conditions.holders import MOST_COUNTED, HolderSum, put_sum, recount
+from p2pledger.ledger.market.conditions.holders import MOST_COUNTED, Counting, HolderSum, count_next, put_sum, recount
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.ledger.tables import NOBODY, AssetFlag
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.parties import country_is_valid
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
+
+HOLDING_PAGE: Final = 128
+_PAGE_COST: Final = 16
 
 
 class SetHolderRulesRule:
@@ -24,11 +29,11 @@ class SetHolderRulesRule:
 
     who may     the depository of the asset's register
     signed by   by
-    needs       countries as ISO 3166-1 writes them; where the asset was not counted before, or will not be any more, at
-                most 20,000 holdings
+    needs       countries as ISO 3166-1 writes them; before rules version 5 at most 20,000 holdings when rules begin
+                or end
     changes     the rules, for what begins from now on; the flag HOLDERS; the sums, which are counted anew from what is
-                held when rules begin, and go when rules end
-    refuses     unknown_asset, not_permitted, bad_party, holder_limit
+                held when rules begin, and go when rules end; a scheduled task does that beyond 128 holdings
+    refuses     unknown_asset, not_permitted, bad_party, holder_limit, block_full (while the sums of ended rules go)
     """
 
     def must_sign(self, books: Books, operation: SetHolderRules) -> Iterator[bytes]:
@@ -49,9 +54,14 @@ class SetHolderRulesRule:
             operation.most_share_ppm,
         )
         if not any(conditions):
-            _end_counting(books, asset)
+            _end_counting(books, place, asset)
             return
-        if present is None:
+        if present is None and place.has(Gate.PAGED_HOLDER_COUNTS):
+            if books.row(Counting, Counting.key(asset)) is not None:
+                raise Refused(Reason.BLOCK_FULL)
+            set_asset_flag(books, asset, AssetFlag.HOLDERS, True)
+            _count(books, place, asset, Counting())
+        elif present is None:
             sums = recount(books, asset, MOST_COUNTED)
             for holder, amount in sums.items():
                 put_sum(books, asset, holder, HolderSum(amount))
@@ -61,7 +71,25 @@ class SetHolderRulesRule:
         books.put(HolderRules, asset, HolderRules(version, *conditions))
 
 
-def _end_counting(books: Books, asset: bytes) -> None:
+def count_holders(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: counts the next holdings of an asset, or deletes its next sums."""
+    if (row := books.row(Counting, Counting.key(reference[:16]))) is not None:
+        _count(books, place, reference[:16], row)
+    return _PAGE_COST
+
+
+def _count(books: Books, place: BlockContext, asset: bytes, row: Counting) -> None:
+    if count_next(books, asset, row, HOLDING_PAGE):
+        # Counting goes first: a settlement that came before it would fail through nobody's fault.
+        schedule(books, place.time_ms if row.is_clearing else 0, DueKind.COUNT_HOLDERS, asset + bytes(16))
+
+
+def _end_counting(books: Books, place: BlockContext, asset: bytes) -> None:
+    books.put(HolderRules, asset, None)
+    set_asset_flag(books, asset, AssetFlag.HOLDERS | AssetFlag.COUNTING, False)
+    if place.has(Gate.PAGED_HOLDER_COUNTS):
+        _count(books, place, asset, Counting(is_clearing=True))
+        return
     keys: list[bytes] = []
     for key, _ in books.rows(HolderSum, asset):
         if len(keys) > MOST_COUNTED:
@@ -69,8 +97,6 @@ def _end_counting(books: Books, asset: bytes) -> None:
         keys.append(key)
     for key in keys:
         books.put(HolderSum, key, None)
-    books.put(HolderRules, asset, None)
-    set_asset_flag(books, asset, AssetFlag.HOLDERS, False)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({SetHolderRules: SetHolderRulesRule()})

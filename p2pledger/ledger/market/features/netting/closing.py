@@ -218,7 +218,10 @@ def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterato
 
 
 def pay_out_before_record_days(books: Books, place: BlockContext) -> None:
-    """Completes the pay-out of each asset whose record day ends with this block, so no register shows half a cycle."""
+    """Completes the pay-out of each asset whose record day ends with this block, so no register shows half a cycle.
+
+    ``finish_pay_outs`` replaces it from rules version 5 on.
+    """
     assets: list[bytes] = []
     for key, _ in books.rows(RecordDay):
         if int.from_bytes(key[1:9], "big") > place.time_ms:
@@ -231,6 +234,21 @@ def pay_out_before_record_days(books: Books, place: BlockContext) -> None:
                 list(_payments(cycle, asset, b"", b""))
             cycle.row = replace(cycle.row, is_before_record=True)
             cycle.save()
+
+
+def finish_pay_outs(books: Books, place: BlockContext, budget: int) -> bool:
+    """Advance the cycles that are paying out, because a record date has passed. Return whether all have paid out."""
+    for _, market in list(books.rows(MarketRow)):
+        cycle = Cycle(books, place, market)
+        if cycle.row.phase >= Phase.PAYING_OUT:
+            cycle.row = replace(cycle.row, is_before_record=True)
+            cycle.save()
+        while cycle.row.phase is Phase.PAYING_OUT:
+            if budget <= 0:
+                return False
+            cycle.cost = 0
+            budget -= max(1, _advance(cycle))
+    return True
 
 
 def _confirm(cycle: Cycle) -> None:

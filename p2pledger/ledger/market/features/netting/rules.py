@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import islice
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -10,6 +11,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.ledger.market.conditions.markets import (
+    MAX_MARKETS,
     MOST_MEMBERS,
     MarketRow,
     Member,
@@ -97,7 +99,8 @@ class SetNettingRule:
     signed by   by; the central counterparty, if one is named
     needs       times within the calendar's hours; a money for cash netting, cover or a central counterparty; publishers
                 for eligible assets; to change more than the times: no members, nothing in the cycle, and no open
-                trade with the central counterparty; to change the money: no recorded losses
+                trade with the central counterparty; to change the money: no recorded losses; from rules version 5 on
+                at most 256 markets with terms
     changes     the terms, and their version unless only the times change; an instruction that waits keeps its time
     refuses     not_permitted, unknown_calendar, unknown_asset, unknown_account, bad_netting
     """
@@ -126,6 +129,9 @@ class SetNettingRule:
         )
         before = market_of(books, calendar.name)
         if before is None:
+            if place.has(Gate.MARKETS_ARE_LIMITED):
+                markets = sum(1 for _ in islice(books.rows(MarketRow), MAX_MARKETS))
+                _require(markets < MAX_MARKETS, f"at most {MAX_MARKETS} markets have terms of netting")
             books.put(CycleRow, CycleRow.key(cycle_id(market, market.cycle)), CycleRow(place.time_ms))
         else:
             market = replace(market, terms=before.terms, cycle=before.cycle, members=before.members)

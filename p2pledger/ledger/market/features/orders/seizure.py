@@ -21,6 +21,7 @@ Two orders never attach to the same encumbered units.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import Final
 
 from p2pledger.ledger.books import Books
@@ -74,7 +75,7 @@ def holdings_in(books: Books, order: OrderRow) -> Iterator[tuple[bytes, list[byt
     """
     subject, all_accounts = subject_of(order)
     accounts = accounts_under(books, subject) if all_accounts else [subject]
-    assets = [order.asset] if order.asset else [asset for asset, _ in books.rows(Asset)]
+    assets = [order.asset] if order.asset else [asset for asset, _ in islice(books.rows(Asset), _MOST_LOOKS + 1)]
     if len(accounts) * len(assets) > _MOST_LOOKS:
         raise Refused(Reason.ORDER_TOO_WIDE)
     for asset in assets:

@@ -6,23 +6,25 @@ from typing import Final
 
 from p2pledger.ledger.market.conditions.claims import Claim, Trusted
 from p2pledger.ledger.market.conditions.custody import Beneficiary
+from p2pledger.ledger.market.conditions.holders import Merging
 from p2pledger.ledger.market.conditions.lookalikes import Lookalike
 from p2pledger.ledger.market.conditions.parties import Owner, PartyAccount
-from p2pledger.ledger.market.conditions.permissions import Permission
+from p2pledger.ledger.market.conditions.permissions import Flagging, Permission
 from p2pledger.ledger.market.feature import (
     Feature,
     NotApplicable,
 )
 from p2pledger.ledger.market.features.parties import claims, omnibus, permissions, registration
+from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.tables import Party
 
 _NO_UNITS: Final = NotApplicable("it records who parties are and what they may do, and moves no units")
 
 PARTIES: Final = Feature(
     name="parties",
-    rows=(Party, Owner, PartyAccount, Lookalike, Beneficiary, Permission, Claim, Trusted),
+    rows=(Party, Owner, PartyAccount, Lookalike, Beneficiary, Permission, Claim, Trusted, Flagging, Merging),
     rules={**registration.RULES, **omnibus.RULES, **permissions.RULES, **claims.RULES},
-    scheduled_tasks={},
+    scheduled_tasks={DueKind.FLAG_ASSETS: permissions.flag_assets, DueKind.MERGE_HOLDER: registration.merge_holder},
     views=(),
     invariants=(),
     encumbrancers=_NO_UNITS,

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import islice
 from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.permissions import (
+    ASSET_PAGE,
+    Flagging,
     drop_permission,
+    is_permissioned,
     is_setter,
     put_permission,
     require,
     require_permission,
 )
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.rule import BlockContext, Refused, Rule
+from p2pledger.ledger.tables import Asset, AssetFlag
 from p2pledger.primitives.market.parties import DropPermission, SetPermission
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -61,7 +68,20 @@ class DropPermissionRule:
         require(books, place, operation.by, operation.code, register=present.register or None)
         if not is_setter(books, operation.by, present):
             raise Refused(Reason.ALREADY_REGISTERED, rule=operation.name)
-        drop_permission(books, operation.name)
+        drop_permission(books, operation.name, place=place)
+
+
+def flag_assets(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: updates the flag PERMISSIONED of the next assets. The cost is their number."""
+    if (row := books.row(Flagging, Flagging.key())) is None:
+        return 1
+    assets = [asset for asset, _ in islice(books.rows(Asset, after=row.after or None), ASSET_PAGE)]
+    for asset in assets:
+        set_asset_flag(books, asset, AssetFlag.PERMISSIONED, is_permissioned(books, asset))
+    books.put(Flagging, Flagging.key(), Flagging(assets[-1]) if len(assets) == ASSET_PAGE else None)
+    if len(assets) == ASSET_PAGE:
+        schedule(books, place.time_ms, DueKind.FLAG_ASSETS, reference)
+    return len(assets)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

@@ -10,6 +10,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders, orders, permissions
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, free_name, owner_of, require_distinct, take_name
 from p2pledger.ledger.market.conditions.parties import MOST_ACCOUNTS, Owner, PartyAccount, accounts_of, holder_of
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_account_flag
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.ledger.tables import NOBODY, AccountFlag, Party
@@ -48,6 +49,8 @@ _OWNERS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
     }
 )
 """Tier -> the roles of those who may own its accounts."""
+MERGE_PAGE: Final = 128
+_PAGE_COST: Final = 16
 _TOP: Final = frozenset({Role.BANK, Role.DEPOSITORY})
 """Roles of those who may keep an account with nobody above."""
 
@@ -162,13 +165,15 @@ class RegisterAccountRule:
         if operation.kind is AccountKind.OMNIBUS:
             set_account_flag(books, account, AccountFlag.OMNIBUS, True)
         if before != owner:
-            for asset in list(holders.counted_assets(books)):
-                held = books.holding(asset, account).total
-                promised = holders.sum_of(books, asset, before).promised
-                if held or promised:
-                    holders.change(books, asset, before, -held, -promised)
-                    holders.change(books, asset, owner, held, promised)
+            merge_holder(books, place, account)
         orders.refresh_account(books, account)
+
+
+def merge_holder(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: counts a registered account's holdings of the next assets as its owner's."""
+    if holders.merge_next(books, reference, MERGE_PAGE if place.has(Gate.PAGED_HOLDER_COUNTS) else None):
+        schedule(books, place.time_ms, DueKind.MERGE_HOLDER, reference)
+    return _PAGE_COST
 
 
 def require_fitting(books: Books, operation: RegisterAccount) -> None:
