@@ -231,20 +231,25 @@ def _encumbrances(source: Source) -> Iterator[Row]:
 
 def _instructions(source: Source) -> Iterator[Row]:
     changes = source.index.rows_between(Table.INSTRUCTIONS, source.selection.first, source.selection.last)
-    return _instructed(source, changes)
+    shown = ((at, key, data) for at, key, data in changes if data and _shows_instruction(source, at, key))
+    return _instructed(source, shown)
 
 
 def _latest_instructions(source: Source) -> Iterator[Row]:
-    return _instructed(source, ((source.selection.last, *row) for row in rows(source.state, Table.INSTRUCTIONS)))
+    height, found = source.selection.last, _with_retired(source, Table.INSTRUCTIONS)
+    shown = ((height, key, data) for at, key, data in found if _shows_instruction(source, height, key, at))
+    return _instructed(source, shown)
 
 
-def _instructed(source: Source, found: Iterable[tuple[int, bytes, bytes | None]]) -> Iterator[Row]:
-    shown = (
-        (height, key, InstructionRow.decode(data))
-        for height, key, data in found
-        if data and _shows_instruction(source, height, key)
-    )
-    for page in pages(shown):
+def _with_retired(source: Source, table: Table) -> Iterator[tuple[int, bytes, bytes]]:
+    """Yield (height, key, row) of the rows in the state, then of the retired ones at their last height."""
+    last = source.selection.last
+    yield from ((last, key, data) for key, data in rows(source.state, table))
+    yield from source.index.deleted(table, last)
+
+
+def _instructed(source: Source, shown: Iterable[tuple[int, bytes, bytes]]) -> Iterator[Row]:
+    for page in pages((height, key, InstructionRow.decode(data)) for height, key, data in shown):
         owners = Owners(source, (side for _, _, row in page for side in (row.by, row.counterparty)))
         for height, key, row in page:
             yield (
@@ -258,11 +263,14 @@ def _instructed(source: Source, found: Iterable[tuple[int, bytes, bytes | None]]
             )  # fmt: skip
 
 
-def _shows_instruction(source: Source, height: int, identifier: bytes) -> bool:
-    """A trade is shown with its price to whoever takes part in it or keeps what moves in it."""
+def _shows_instruction(source: Source, height: int, identifier: bytes, read_at: int = 0) -> bool:
+    """A trade is shown with its price to its participants and to the keepers of its assets.
+
+    ``read_at`` is an earlier height whose state has the instruction, if it has retired.
+    """
     if source.is_whole:
         return True
-    books = Books(source.index.at(height))
+    books = Books(source.index.at(read_at or height))
     row, legs = books.row(InstructionRow, identifier), legs_of(books, identifier)
     assert row is not None, "a leg has an instruction"
     parties = [*filter(None, (row.by, row.counterparty)), *(each for each, _ in participants_of(books, identifier))]
@@ -283,14 +291,15 @@ def _hidden_legs(source: Source, height: int, identifier: bytes) -> set[int]:
 
 
 def _legs(source: Source) -> Iterator[Row]:
-    changes = source.index.rows_between(Table.LEGS, source.selection.first, source.selection.last)
+    found = source.index.rows_between(Table.LEGS, source.selection.first, source.selection.last)
+    changes = ((height, key, data) for height, key, data in found if data)  # Retirement is no event.
     shown = (
         (height, key, LegRow.decode(data))
         for (height, identifier), legs in groupby(changes, lambda change: (change[0], change[1][:32]))
         if _shows_instruction(source, height, identifier)
         for hidden in [_hidden_legs(source, height, identifier)]
         for _, key, data in legs
-        if data and int.from_bytes(key[32:], "big") not in hidden
+        if int.from_bytes(key[32:], "big") not in hidden
     )
     for page in pages(shown):
         owners = Owners(source, (side for _, _, leg in page for side in (leg.giver, leg.taker)))
@@ -326,7 +335,8 @@ def _parties(source: Source) -> Iterator[Row]:
 
 def _orders(source: Source) -> Iterator[Row]:
     height = source.selection.last
-    for key, row in source.books.rows(OrderRow):
+    for _, key, data in _with_retired(source, OrderRow.table):
+        row = OrderRow.decode(data)
         subject = row.account or row.party
         concerned = row.account, row.party, row.authority, row.approver, row.target
         # An order that names no asset reaches every asset; one that names nobody reaches everybody.

@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from decimal import Decimal
+from itertools import chain
 from typing import Final
 
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.features.settlement.fees import visible_legs
 from p2pledger.ledger.market.features.settlement.reasons import Standing
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, require_instruction
-from p2pledger.ledger.market.features.settlement.views import concerns
+from p2pledger.ledger.market.features.settlement.rows import IsoReason, require_instruction
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.rule import require_asset
 from p2pledger.ledger.tables import NOBODY
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind
+from p2pledger.reports.instructions import Instructions
 from p2pledger.reports.names import amount_of, party_text
 from p2pledger.reports.outcomes import Timeline, is_failing
 from p2pledger.reports.period import reading_at
@@ -67,12 +68,19 @@ class FailGroup:
 def fails(past: Past, read: Reading, after: int | None = None) -> tuple[Fail, ...]:
     """What is failing, oldest first. With ``after``: also the fails that ended above that height."""
     found: list[Fail] = []
-    for key, row in read.books.rows(InstructionRow):
-        may_count = is_failing(row) if row.is_open else after is not None and not 0 < row.final.height <= after
-        if not (row.is_principal and may_count and concerns(read, key, row)):
+    instructions = Instructions(past, read)
+    failing = (each for each in instructions.open() if is_failing(each.row))
+    ended = (
+        instructions.at(change.key, change.height)
+        for change in (() if after is None else instructions.ended(after))
+        if change.before.startswith(("failing", "locked"))  # Only its lock and its end take the status of a fail away.
+    )
+    for each in chain(failing, ended):
+        key, row = each.key, each.row
+        if not (row.is_principal and instructions.may_read(each)):
             continue
-        timeline = Timeline(past, key, row, read.place.height)
-        if not timeline.last_failing or 0 < timeline.ended <= (after or 0):
+        timeline = Timeline(past, key, row, each.height)
+        if not timeline.last_failing:
             continue
         then = read if row.is_open else reading_at(past, timeline.last_failing, read.scope)
         if require_instruction(then.books, key).reason in _NO_CAUSES:

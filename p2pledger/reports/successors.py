@@ -15,12 +15,17 @@ __all__ = ["agreed_legs", "pieces_of", "successors_of"]
 
 
 def pieces_of(books: Books, key: bytes, row: InstructionRow) -> list[bytes]:
-    """The principal instructions that came directly from this one."""
+    """Return the principal instructions that came directly from this one and have not retired."""
+    return [each for each in made_from(books, key, row) if books.read(InstructionRow.table, each) is not None]
+
+
+def made_from(books: Books, key: bytes, row: InstructionRow) -> list[bytes]:
+    """Return the identifiers of an instruction's parts, then of its allocations or novated sides."""
     pieces = books.row(Pieces, Pieces.key(key)) or Pieces()
     made = [part_id(key, number + 1) for number in range(pieces.parts + pieces.allocations)]
     if row.rule == NOVATED:
         made += sorted({side_id(key, side) for leg in legs_of(books, key) for side in (leg.giver, leg.taker)})
-    return [each for each in made if books.read(InstructionRow.table, each) is not None]  # A side may have retired.
+    return made
 
 
 def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:

@@ -8,7 +8,7 @@ payments (a basket), the ledger does not know the price of each, and the line ha
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cache, lru_cache, partial
@@ -25,7 +25,6 @@ from p2pledger.ledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
@@ -34,8 +33,9 @@ from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.names import AssetKind
 from p2pledger.reports.blocks import block_at
+from p2pledger.reports.instructions import Change, Found, Instructions
 from p2pledger.reports.names import amount_of, party_text
-from p2pledger.reports.successors import agreed_legs, pieces_of
+from p2pledger.reports.successors import agreed_legs
 from p2pledger.server.index.past import Past
 
 __all__ = ["Trade", "trades"]
@@ -80,17 +80,22 @@ def trades(
     newest_first: bool = False,
 ) -> Iterator[Trade]:
     """The trades that settled above height ``after``, block by block. ``asset``: 16 bytes, or the 12 of an ISIN."""
-    books, pricing = read.books, _Pricing(read)
-    wanted_party, wanted_venue = (party_text(books, each) if each else "" for each in (party, venue))
-    settled: defaultdict[int, list[tuple[bytes, Moment]]] = defaultdict(list)
-    for key, moment in sorted(_first_settled(read, after, wanted_party).items()):
-        settled[moment.height].append((key, moment))
-    heights: Sequence[int] = sorted(settled) if venue else range(after + 1, read.place.height + 1)
-    for height in reversed(heights) if newest_first else heights:
-        # Each block reads the state at least once, so that a state with a time limit ends a long search.
-        read.version.get(InstructionRow.table, bytes(32))
-        found = [trade for each in settled.get(height, ()) for trade in pricing.of_instruction(*each)]
+    instructions, pricing = Instructions(past, read), _Pricing(read)
+    wanted_party, wanted_venue = (party_text(read.books, each) if each else "" for each in (party, venue))
+
+    def is_told(found: Found) -> bool:
+        legs = legs_of(found.books, found.key) if wanted_party else ()
+        names = (pricing.name(side) for leg in legs for side in (leg.giver, leg.taker))
+        return instructions.may_read(found) and (not wanted_party or wanted_party in names)
+
+    for height, changes in instructions.blocks(after, newest_first=newest_first):
+        found = [
+            trade
+            for each, moment in _first_settled(instructions, changes, is_told)
+            for trade in pricing.of_instruction(each.key, moment, each.books)
+        ]
         if not venue:
+            read.version.get(InstructionRow.table, bytes(32))  # A state with a time limit ends a long search here.
             found += pricing.of_transactions(past, height)
         for trade in reversed(found) if newest_first else found:
             is_wanted = wanted_venue in ("", trade.venue) and wanted_party in ("", trade.seller, trade.buyer)
@@ -98,32 +103,25 @@ def trades(
                 yield trade
 
 
-def _first_settled(read: Reading, after: int, party: str) -> dict[bytes, Moment]:
-    """The instructions that stand for a trade, each with the moment at which its first piece settled.
+def _first_settled(
+    instructions: Instructions, changes: Sequence[Change], is_told: Callable[[Found], bool]
+) -> list[tuple[Found, Moment]]:
+    """Return the instructions that stand for a trade whose first piece settled in a block, with that moment.
 
     A party that is no side of the whole trade, such as the central counterparty, gets its own pieces instead.
     """
-    books, whole_of, settled = read.books, dict[bytes, bytes](), dict[bytes, Moment]()
-    for key, row in books.rows(InstructionRow):
-        if row.is_principal:
-            whole_of.update(dict.fromkeys(pieces_of(books, key, row), key))
-            if row.final.height:
-                settled[key] = row.final
-
-    @cache
-    def is_told(key: bytes) -> bool:
-        names = (party_text(books, side) for leg in legs_of(books, key) for side in (leg.giver, leg.taker))
-        return concerns(read, key, require_instruction(books, key)) and (not party or party in names)
-
-    first: dict[bytes, Moment] = {}
-    for key, moment in settled.items():
-        trade = piece = key
-        while piece in whole_of:
-            piece = whole_of[piece]
+    first: dict[bytes, tuple[Found, Moment]] = {}
+    for change in changes:
+        if not (change.is_end and change.after.startswith("settled")):
+            continue
+        settled = instructions.at(change.key, change.height)
+        trade, piece = None, settled if settled.row.is_principal else None
+        while piece is not None:
             trade = piece if is_told(piece) else trade
-        if trade not in first or moment.height < first[trade].height:
-            first[trade] = moment
-    return {key: moment for key, moment in first.items() if moment.height > after}
+            piece = instructions.whole_of(piece)
+        if trade is not None and instructions.first_settled(trade) == change.height:
+            first[trade.key] = trade, settled.row.final
+    return [first[key] for key in sorted(first)]
 
 
 class _Pricing:
@@ -133,19 +131,19 @@ class _Pricing:
         self._read = read
         self._asset = cache(partial(require_asset, read.books))
         self._holder = lru_cache(_MOST_REMEMBERED)(partial(holder_of, read.books))
-        self._name = lru_cache(_MOST_REMEMBERED)(partial(party_text, read.books))
+        self.name = lru_cache(_MOST_REMEMBERED)(partial(party_text, read.books))
 
-    def of_instruction(self, key: bytes, settled: Moment) -> Iterator[Trade]:
-        books = self._read.books
+    def of_instruction(self, key: bytes, settled: Moment, books: Books | None = None) -> Iterator[Trade]:
+        """Yield the trades of an instruction that the reader may see. ``books``: an earlier state that has it."""
+        books = books or self._read.books
         row = require_instruction(books, key)
-        if concerns(self._read, key, row):
-            venue = self._name(row.by) if row.origin is Origin.VENUE else ""
-            what = row.reference, row.trade_day, "instruction", key
-            legs = agreed_legs(books, key)
-            hidden = hidden_legs(self._read.scope, books, replace(row, leg_count=len(legs)), legs)
-            for part, pair in enumerate(self._paired([leg for at, leg in enumerate(legs) if at not in hidden]), 1):
-                values = *self._terms(*pair), *what, part
-                yield Trade(settled.time_ms, settled.height, venue, *values)
+        venue = self.name(row.by) if row.origin is Origin.VENUE else ""
+        what = row.reference, row.trade_day, "instruction", key
+        legs, scope = agreed_legs(books, key), self._read.scope
+        hidden = hidden_legs(scope, self._read.books, replace(row, leg_count=len(legs)), legs)
+        for part, pair in enumerate(self._paired([leg for at, leg in enumerate(legs) if at not in hidden]), 1):
+            values = *self._terms(*pair), *what, part
+            yield Trade(settled.time_ms, settled.height, venue, *values)
 
     def of_transactions(self, past: Past, height: int) -> Iterator[Trade]:
         ids, codes, _ = past.index.receipts(height)
@@ -196,7 +194,7 @@ class _Pricing:
         self, delivery: LegRow, payment: LegRow | None
     ) -> tuple[bytes, Decimal, Decimal | None, Decimal | None, bytes, str, str]:
         quantity = amount_of(delivery.amount, self._asset(delivery.asset).decimals)
-        parties = self._name(delivery.giver), self._name(delivery.taker)
+        parties = self.name(delivery.giver), self.name(delivery.taker)
         if payment is None:
             return delivery.asset, quantity, None, None, b"", *parties
         value = amount_of(payment.amount, self._asset(payment.asset).decimals)

@@ -10,17 +10,16 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
+from itertools import chain
 from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.markets import first_attempt_ms
-from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Moment
-from p2pledger.ledger.market.features.settlement.views import concerns
+from p2pledger.ledger.market.features.settlement.rows import Moment
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Origin
+from p2pledger.reports.instructions import Instructions
 from p2pledger.reports.names import party_text
 from p2pledger.reports.outcomes import Timeline
 from p2pledger.server.index.past import Past
@@ -68,18 +67,16 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
         books = Books(past.index.at(entry.height))
         return first_attempt_ms(books, require_calendar(books, calendar), day, entry.time_ms)
 
-    # A part is no first outcome of its trade, and a block has those of its allocations.
-    left_out: set[bytes] = set()
-    for key, pieces in read.books.rows(Pieces):
-        left_out.update(part_id(key[1:33], number + 1) for number in range(pieces.parts))
-        if pieces.allocations:
-            left_out.add(key[1:33])
-    for key, row in read.books.rows(InstructionRow):
-        if key in left_out:
+    instructions = Instructions(past, read)
+    ended = (instructions.at(change.key, change.height) for change in instructions.ended(after))
+    for each in chain(instructions.open(), ended):
+        row = each.row
+        if row.origin is not Origin.VENUE or not instructions.may_read(each):
             continue
-        if row.origin is not Origin.VENUE or 0 < row.final.height <= after or not concerns(read, key, row):
+        # A part is no first outcome of its trade, and a block has those of its allocations.
+        if instructions.is_part(each) or instructions.is_allocated(each):
             continue
-        timeline, venue = Timeline(past, key, row, read.place.height), named(row.by)
+        timeline, venue = Timeline(past, each.key, row, each.height), named(row.by)
         told = timeline.first_failing() if timeline.last_failing else timeline.ended
         if not told:
             counts[venue]["waiting"] += 1

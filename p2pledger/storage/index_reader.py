@@ -398,6 +398,17 @@ class IndexReader:
                 yield from self._sorted(select, values, "SELECT height, key, value FROM {sorted}", _PAGE)
         self._require_state(first - 1)
 
+    def deleted(self, table: int, last: int) -> Iterator[tuple[int, bytes, bytes]]:
+        """Yield (height, key, row) of the rows deleted after ``base`` and up to a block, each at its last height."""
+        select = "SELECT height, key FROM rows WHERE tbl = ? AND value IS NULL AND height BETWEEN ? AND ?"
+        base = self.base
+        for after, segment in list(self._segments_of(table, last)):
+            values = (segment, max(base, after) + 1, last)
+            for height, key in self._sorted(select, values, "SELECT height, key FROM {sorted}", _PAGE):
+                if (row := self.row(table, key, height - 1)) is not None:
+                    yield height - 1, key, row
+        self._require_state(base)
+
     def entries_between(
         self, first: int, last: int, accounts: Collection[bytes] | None = None
     ) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
