@@ -113,7 +113,7 @@ def indexed(genesis: Genesis, scratch: Path) -> Iterator[Past]:
 
 def check_part(past: Past, proved_height: int, table: DataTable, part: Part) -> str:
     """What the file is proved to hold. PeerFault where it has a row more or less than the ledger gives, or another."""
-    manifest = Manifest.read(part.path.parent)
+    manifest = Manifest.read(part.folder)
     if manifest.schema_version != SCHEMA_VERSION:
         raise PeerFault(f"it has schema version {manifest.schema_version}", code="unknown_version")
     if manifest.reader:

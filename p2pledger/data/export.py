@@ -17,7 +17,7 @@ import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
-from itertools import groupby
+from itertools import chain, groupby
 from pathlib import Path
 from typing import IO, Final
 
@@ -30,12 +30,15 @@ from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.server.index.past import Past
 from p2pledger.storage.files import sync_directory, write_durably
 
 __all__ = ["BLOCKS_A_FILE", "Manifest", "Part", "export", "parts_in", "whole_file"]
 
 BLOCKS_A_FILE: Final = 1_000
-_MANIFEST: Final = "_export.json"
+MANIFEST_FILE: Final = "_export.json"
+FOLLOW_FOLDER: Final = "_follow"
+"""Marks a data set that ``follow.py`` keeps. Its files lie in a folder for each day, such as ``date=2026-03-02``."""
 _ELSEWHERE: Final = "Give another folder with --out, or delete this one"
 
 
@@ -47,6 +50,11 @@ class Part:
     first: int
     last: int
     asset: bytes = b""
+
+    @property
+    def folder(self) -> Path:
+        """The folder of its table."""
+        return self.path.parents[self.path.parent.name.startswith("date=")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +72,7 @@ class Manifest:
     @classmethod
     def read(cls, folder: Path) -> Manifest:
         """InvalidInput ``bad_export`` where it is missing or damaged."""
-        path = folder / _MANIFEST
+        path = folder / MANIFEST_FILE
         try:
             found = cls(**json.loads(text_of(path.read_bytes(), str(path))))
             if [type(value) for value in asdict(found).values()] != [str, int, str, str, str, int, str]:
@@ -83,7 +91,7 @@ def parts_in(out: Path, table: DataTable, form: str) -> list[Part]:
     state = r"(?:(?P<asset>[A-Z0-9]{1,12}@[A-Z0-9]{1,4})_)?at"
     pattern = rf"{table.name}_{history if table.is_history else state}_(?P<last>[0-9]{{9,18}})"
     parts = []
-    for path in (out / table.name).glob(f"*.{form}"):
+    for path in chain(*map((out / table.name).glob, (f"*.{form}", f"date=*/*.{form}"))):
         if found := re.fullmatch(pattern, path.stem):
             named = found.groupdict()
             asset = asset_id(named["asset"]) if named.get("asset") else b""
@@ -91,12 +99,27 @@ def parts_in(out: Path, table: DataTable, form: str) -> list[Part]:
     return sorted(parts, key=lambda part: (part.first, part.path))
 
 
+def file_name(table: DataTable, first: int, last: int, asset: bytes) -> str:
+    """Return the name of a table's file, without its extension."""
+    if table.is_history:
+        return f"{table.name}_{first:09}_to_{last:09}"
+    return f"{table.name}_{asset_text(asset) + '_' if asset else ''}at_{last:09}"
+
+
+def notes_of(past: Past, table: DataTable) -> dict[str, str]:
+    """Return the metadata that all Parquet files of a table have."""
+    return {
+        "p2pledger.network_id": past.genesis.network_id.hex(),
+        "p2pledger.schema_version": str(SCHEMA_VERSION),
+        "p2pledger.table": table.name,
+    }
+
+
 def _plan(source: Source, table: DataTable, out: Path, form: str) -> list[Part]:
     """The files that hold the selection. Each also keeps what an earlier file of its 1,000 blocks had."""
     selection, folder = source.selection, out / table.name
     if not table.is_history:
-        of = f"{asset_text(selection.asset)}_" if selection.asset else ""
-        path = folder / f"{table.name}_{of}at_{selection.last:09}.{form}"
+        path = folder / f"{file_name(table, selection.last, selection.last, selection.asset)}.{form}"
         return [Part(path, selection.last, selection.last, selection.asset)]
     there, parts = _by_number(parts_in(out, table, form)), []
     for number in (
@@ -105,7 +128,7 @@ def _plan(source: Source, table: DataTable, out: Path, form: str) -> list[Part]:
         start, earlier = number * BLOCKS_A_FILE, there.get(number, [])
         first = min([max(start, selection.first), *(part.first for part in earlier)])
         last = max([min(start + BLOCKS_A_FILE - 1, selection.last), *(part.last for part in earlier)])
-        parts.append(Part(folder / f"{table.name}_{first:09}_to_{last:09}.{form}", first, last))
+        parts.append(Part(folder / f"{file_name(table, first, last, selection.asset)}.{form}", first, last))
     return parts
 
 
@@ -120,6 +143,9 @@ def export(source: Source, table: DataTable, out: Path, form: str) -> Iterator[t
     """
     if form == "parquet":
         require_packages("Parquet", "pyarrow")
+    if (out / FOLLOW_FOLDER).exists():
+        what, hint = "the folder holds a followed data set", "Add --follow, or give another folder with --out"
+        raise InvalidInput(what, where=str(out), hint=hint, code="other_export")
     if table.name == "ledger":
         source = _up_to_a_finalisation(source)
     folder = out / table.name
@@ -159,12 +185,7 @@ def _write(source: Source, table: DataTable, parts: list[Part], form: str) -> It
             ahead = next(rows, None)
 
     for part in parts:
-        notes = {
-            "p2pledger.network_id": source.past.genesis.network_id.hex(),
-            "p2pledger.schema_version": str(SCHEMA_VERSION),
-            "p2pledger.table": table.name,
-            "p2pledger.heights": f"{part.first}-{part.last}",
-        }
+        notes = {**notes_of(source.past, table), "p2pledger.heights": f"{part.first}-{part.last}"}
         with whole_file(part.path) as file:
             count = formats.write(file, form, table, up_to(part.last), notes)
         yield part, count
@@ -231,4 +252,4 @@ def _claim(source: Source, table: DataTable, out: Path) -> None:
             raise InvalidInput(what, where=str(folder), why=differences[0], hint=_ELSEWHERE, code="other_export")
         if found.height >= wanted.height:
             return
-    write_durably(folder / _MANIFEST, json.dumps(asdict(wanted), indent=2).encode() + b"\n")
+    write_durably(folder / MANIFEST_FILE, json.dumps(asdict(wanted), indent=2).encode() + b"\n")

@@ -18,6 +18,7 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import decode_own
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.server.index.past import Past
 
 __all__ = ["Owners", "Selection", "Source", "pages"]
@@ -56,6 +57,8 @@ class Source:
 
     def __init__(self, past: Past, selection: Selection) -> None:
         if past.index.block_at(selection.last) is None:
+            if selection.last < (base := past.index.base):
+                raise Pruned(f"the past up to height {base}", base + 1)
             what, hint = f"the index has no height {selection.last}", "It is being made anew: ask again later"
             raise InvalidInput(what, hint=hint, code="index_behind")
         self.past, self.index, self.selection = past, past.index, selection

@@ -48,7 +48,7 @@ def audit_export(out: Path, known: bytes | None) -> ExportAudit:
             is_signed = past.genesis.engine == "simplex"
         reached: dict[tuple[str, str], int] = {}
         # Also files of other names: a query over the folder would read them.
-        for path in sorted(path for name in TABLES for form in FORMATS for path in (out / name).glob(f"*.{form}")):
+        for path in sorted(path for name in TABLES for form in FORMATS for path in (out / name).rglob(f"*.{form}")):
             try:
                 if path not in parts:
                     raise PeerFault("no export gives a file this name", code="no_proof")

@@ -97,7 +97,7 @@ def founded(directory: Path) -> tuple[NetworkStage, Walked]:
     stage = NetworkStage(genesis, first, first, Chainspec.of(genesis))
     stage.network = network
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(stages.Stage, "of", lambda engine: stage)
+        patch.setattr(stages.Stage, "of", lambda *_: stage)
         stages.founded.__wrapped__("poa")
     return stage, walked
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 from collections.abc import Sequence
 from contextlib import closing
-from dataclasses import replace
+from dataclasses import asdict, replace
 from enum import StrEnum
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -65,7 +67,10 @@ def export(
     asset: AssetOption = "",
     party: PartyOption = "",
     form: Annotated[FileFormat, typer.Option("--format", help="Of the files.")] = FileFormat.PARQUET,
-    out: Annotated[Path, typer.Option("--out", help="The folder; each table gets one in it.")] = Path("export"),
+    out: Annotated[
+        str,
+        typer.Option("--out", metavar="PATH", help="The folder, or with --follow s3://BUCKET/PREFIX."),
+    ] = "export",
     proofs: Annotated[
         bool, typer.Option("--proofs", help="Prove each row of the register, for verify --export.")
     ] = False,
@@ -74,18 +79,30 @@ def export(
     node: IndexOption = "",
     reader: LookOption = "",
     as_json: JsonOption = False,
+    follow: Annotated[bool, typer.Option("--follow", help="Keep a Parquet data set current until stopped.")] = False,
+    every_s: Annotated[
+        int | None,
+        typer.Option("--every", metavar="SECONDS", min=1, help="With --follow: add files this often; else hourly."),
+    ] = None,
+    once: Annotated[bool, typer.Option("--once", help="With --follow: end when the data set is current.")] = False,
+    no_hold: Annotated[bool, typer.Option("--no-hold", help="With --follow: pruning does not wait for it.")] = False,
+    take_over: Annotated[
+        bool, typer.Option("--take-over", help="With --follow: replace the export of another node.")
+    ] = False,
 ) -> None:
-    """Write tables of the ledger to files, one for each 1,000 blocks. Files that exist are skipped
-    (docs/integrating/export-and-sql.md).
+    """Write tables of the ledger to files, one for each 1,000 blocks. Files that exist are skipped. With --follow,
+    keep a data set current in a folder or on S3-compatible storage (docs/integrating/export-and-sql.md).
 
     Needs a cluster with an index: p2pledger cluster up --index.
 
     \b
     Examples: p2pledger export movements holdings --from 2026-03-01 --to 2026-03-31
               p2pledger export register --asset CND100000017@CSDC --at 2026-03-02 --format csv
+              p2pledger export all --follow --out s3://lake/market
               p2pledger export all --dry
     """
     from p2pledger.data import export as files
+    from p2pledger.data.packages import require_packages
     from p2pledger.data.register_proofs import proofs_path, write_proofs
     from p2pledger.data.tables import TABLES, table_named
 
@@ -94,6 +111,29 @@ def export(
     if dry:
         _describe(tables, as_json=as_json)
         return
+    if follow:
+        if last or proofs or form is not FileFormat.PARQUET or (once and every_s):
+            what = "--follow writes Parquet, and takes neither --to nor --proofs, nor --every with --once"
+            raise InvalidInput(what, code="usage")
+        require_packages("--follow", "pyarrow")
+        from p2pledger.cli.holdings.followed_export import report
+        from p2pledger.data import follow as following
+
+        with selected(directory, node, reader, first, "", asset, party, must_be_current=once) as (folder, source):
+            chosen = source.selection
+        if first and not first.strip().isdecimal() and chosen.first > chosen.last:
+            raise InvalidInput(f"there is no block from {first} on yet", hint="Give a height", code="usage")
+        settings: dict[str, Any] = {
+            **asdict(chosen),
+            "first": chosen.first if first else None,
+            "last": chosen.last if once else None,
+            **({"every_s": every_s} if every_s else {}),
+        }
+        start = partial(following.follow, folder, out, names, hold=not no_hold, take_over=take_over, **settings)
+        report(start, as_json=as_json)
+        return
+    if every_s or once or no_hold or take_over or re.match(r"\w+://", str(out)):
+        raise InvalidInput("--every, --once, --no-hold, --take-over and s3:// need --follow", code="usage")
     if proofs and tables != [TABLES["register"]]:
         hint = "Export the table ledger beside the others: 'p2pledger verify --export' checks them against it"
         raise InvalidInput("--proofs is for the table register alone", hint=hint, code="usage")
@@ -104,7 +144,7 @@ def export(
         for each in tables:
             if each.name == "ledger" and each not in named and not source.is_whole:
                 continue
-            for part, rows in files.export(source, each, out, form):
+            for part, rows in files.export(source, each, Path(out), form):
                 place = {"table": each.name, "file": str(part.path), "from": part.first, "to": part.last}
                 done.append({**place, "rows": rows, "skipped": rows is None})
                 if rows is not None and not as_json:

@@ -25,7 +25,7 @@ from p2pledger.network.transport import Sessions
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.server.index.follower import Follower
-from p2pledger.server.index.pruning import prune_step
+from p2pledger.server.index.pruning import prune_step, waiting_for
 from p2pledger.server.index.service import Service
 from p2pledger.storage.errors import DamagedStore
 from p2pledger.storage.final_blocks import Finals
@@ -40,6 +40,8 @@ _REST: Final = 4
 _LONGEST_REST_S: Final = 0.5
 _MANY_BLOCKS: Final = 64
 """Blocks behind the node from which on it does not rest."""
+_HOLD_NOTE_S: Final = 600.0
+"""How often it says that pruning waits for a hold."""
 _NICENESS: Final = 10
 """Where processors are scarce, trades come first."""
 
@@ -67,7 +69,12 @@ async def _run(directory: Path) -> None:
         port = await sessions.listen(config.listen_host, config.index_port)
         await nursery.start(sessions.run)
         _tell(port=port)
+        check_hold_s = trio.current_time()
         while True:
+            if config.index_keep_days and trio.current_time() >= check_hold_s:
+                check_hold_s = trio.current_time() + _HOLD_NOTE_S
+                if hold := waiting_for(index, directory, config.index_keep_days):
+                    _tell(note=f"The index is not pruned: {hold.waiting()}")
             for note in index.notes:
                 _tell(note=note)
             index.notes.clear()

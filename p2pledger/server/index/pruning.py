@@ -8,7 +8,7 @@ from pathlib import Path
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.server.config import INDEX_FOLDER, load_genesis
-from p2pledger.storage.holds import lowest_hold
+from p2pledger.storage.holds import Hold, lowest_hold
 from p2pledger.storage.index import Index
 from p2pledger.storage.index_reader import INDEX_FILE, unfit
 
@@ -18,9 +18,18 @@ def prune_step(index: Index, directory: Path, keep_days: int) -> bool:
 
     The state of ``keep_days`` before the newest block stays, with all later ones. So does what a hold protects.
     """
-    base = index.height_at((index.time_at(index.height) or 0) - keep_days * DAY_MS)
-    hold = lowest_hold(directory)
+    base, hold = _wanted_base(index, keep_days), lowest_hold(directory)
     return index.prune(base if hold is None else min(base, hold.height - 1))
+
+
+def waiting_for(index: Index, directory: Path, keep_days: int) -> Hold | None:
+    """Return the hold that keeps history which ``keep_days`` would let go."""
+    hold = lowest_hold(directory)
+    return hold if hold is not None and max(hold.height - 1, index.base) < _wanted_base(index, keep_days) else None
+
+
+def _wanted_base(index: Index, keep_days: int) -> int:
+    return index.height_at((index.time_at(index.height) or 0) - keep_days * DAY_MS)
 
 
 def prune_index(directory: Path, keep_days: int) -> tuple[int, int]:
