@@ -38,6 +38,7 @@ from p2pledger.network.topology import NodeLinks, Topology
 from p2pledger.network.transport import Sessions
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
+from p2pledger.server.children import module_command
 
 __all__ = ["MANIFEST", "TOLERANCE", "DelayFigure", "KernelFigure", "RateFigure", "Report", "kernel_figures", "measure"]
 
@@ -314,7 +315,8 @@ class KernelFigure:
 _IN_NAMESPACE: Final = """\
 ip link set lo up mtu 1500 || exit 3
 tc qdisc add dev lo root $1 || exit 3
-exec "$2" -m p2pledger.bench.links $3 $4
+shift
+exec "$@"
 """
 
 
@@ -339,7 +341,8 @@ def kernel_figures() -> tuple[KernelFigure, ...]:
             f"bandwidth_mbit = {_KERNEL_RATE_MBIT}",
         ),
     ):
-        command = ["unshare", "-n", "sh", "-c", _IN_NAMESPACE, "sh", discipline, sys.executable, what, str(amount)]
+        command = ["unshare", "-n", "sh", "-c", _IN_NAMESPACE, "sh", discipline]
+        command += module_command("p2pledger.bench.links", what, str(amount))
         try:
             done = subprocess.run(command, capture_output=True, text=True, timeout=_PATIENCE_S, check=False)
         except (OSError, subprocess.TimeoutExpired) as error:

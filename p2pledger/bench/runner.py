@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from p2pledger.bench.progress import Progress
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.server.children import module_command
 
 __all__ = ["fresh_run"]
 
@@ -34,6 +35,8 @@ def fresh_run(
     not ended by then is interrupted, and raises with the code ``overdue``; it is killed if it has not stopped
     ``stop_within_s`` later. ``command`` is the program that is given the plan on its input.
     """
+    if command is _WORKER:  # Its options depend on the working folder of this moment.
+        command = module_command(_WORKER[-1])
     process = subprocess.Popen(
         list(command), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
     )

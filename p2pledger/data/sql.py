@@ -11,7 +11,6 @@ import pickle
 import resource
 import select
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -23,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final
 from p2pledger.data.columns import Column, Kind
 from p2pledger.data.packages import require_packages
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.server.children import module_command
 
 if TYPE_CHECKING:
     from p2pledger.data.source import Selection
@@ -136,7 +136,7 @@ class Session:
 
 def _start_worker() -> subprocess.Popen[bytes]:
     """In a session of its own: Ctrl-C reaches only this process, which ends the worker."""
-    command = [sys.executable, "-m", "p2pledger.data.sql_worker"]
+    command = module_command("p2pledger.data.sql_worker")
     return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
 
 

@@ -12,7 +12,8 @@ import multiprocessing
 import os
 import signal
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from multiprocessing.connection import Connection, wait
 from typing import Any, Final
@@ -103,7 +104,8 @@ def campaign(
     def hire() -> None:
         here, there = context.Pipe()
         process = context.Process(target=_work, args=(there, orders, live or _live), daemon=True)
-        process.start()
+        with _safe_path():
+            process.start()
         there.close()
         workers.append(_Worker(process, here))
 
@@ -194,3 +196,14 @@ def _work(line: Connection, orders: Orders, live: Callable[[int, Orders], Any]) 
         count += 1
         if count % _COLLECT_EVERY == 0:
             gc.collect()
+
+
+@contextmanager
+def _safe_path() -> Iterator[None]:
+    """Keep a worker from importing out of the working folder before it has been given this process's path."""
+    before = os.environ.get("PYTHONSAFEPATH", "")
+    os.environ["PYTHONSAFEPATH"] = "1"
+    try:
+        yield
+    finally:
+        os.environ["PYTHONSAFEPATH"] = before  # Empty counts as unset.

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import socket
 import subprocess
-import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from importlib.util import find_spec
@@ -19,6 +18,7 @@ import trio
 
 from p2pledger.cluster.directory import is_institution
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.server.children import module_command
 from p2pledger.server.config import CONFIG_FILE, load_config
 
 __all__ = ["address_in", "explorer_beside", "folder_of", "is_installed", "listening_on", "require_installed"]
@@ -97,7 +97,7 @@ async def explorer_beside(directory: Path, *, port: int = 0, is_wanted: bool = T
 
 
 async def _keep(folder: Path, listener: socket.socket, log: Path) -> None:
-    command = [sys.executable, "-m", "p2pledger.web", str(folder), str(listener.fileno())]
+    command = module_command("p2pledger.web", str(folder), str(listener.fileno()))
     while True:
         await trio.lowlevel.wait_readable(listener)
         with suppress(OSError), log.open("ab") as output:  # Whatever becomes of the explorer, the cluster goes on.

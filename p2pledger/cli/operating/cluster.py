@@ -218,16 +218,16 @@ def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
     import json
     import os
     import subprocess
-    import sys
 
     from p2pledger.cluster.control import running_state
     from p2pledger.cluster.directory import refuse_foreign
     from p2pledger.primitives.errors import P2PLedgerError
+    from p2pledger.server.children import module_command
 
     refuse_foreign(directory)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     ready_read, ready_write = os.pipe()
-    arguments = [sys.executable, "-m", "p2pledger", "cluster", "up", "--directory", str(directory.absolute())]
+    arguments = module_command("p2pledger", "cluster", "up", "--directory", str(directory.absolute()))
     arguments += ["--ready-fd", str(ready_write)]
     asked = {"validators": plan.validators, "seed": plan.seed, "profile": plan.profile, "engine": plan.engine}
     for option, value in {

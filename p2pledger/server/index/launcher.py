@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final
 
 import trio
 
+from p2pledger.server.children import module_command
 from p2pledger.server.config import KEY_FILE
 from p2pledger.signers.encrypted import environment_for
 
@@ -45,7 +45,7 @@ async def keep_index(directory: Path, listens: Callable[[int], Awaitable[None]],
 
 async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: Log) -> str:
     """One process, from its start to its end; why it has ended."""
-    command = [sys.executable, "-m", "p2pledger.server.index", str(directory)]
+    command = module_command("p2pledger.server.index", str(directory))
     try:
         process = await trio.lowlevel.open_process(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment_for(directory / KEY_FILE)
