@@ -37,6 +37,7 @@ __all__ = ["main"]
 _PAGE: Final = 2_048
 _WRITES: Final = re.compile(r"\(\s*(insert\s+into|update\s+\S+\s+set|delete\s+from|merge\s+into)\b", re.IGNORECASE)
 """Only gives a refusal its name: there is nothing that could be written to."""
+_MISREAD: Final = re.compile(r"\b(UHUGEINT|BIGNUM|BIT)\b(?=[\[,)]|$)")
 _READ_ONLY: Final = "Give one SELECT. 'p2pledger sql' without a query lists the tables"
 
 
@@ -113,7 +114,7 @@ class _Engine:
         """Writes the result; its columns and the number of its rows."""
         try:
             self._require_reading(sql)
-            return self._write(self._database.sql(sql).to_arrow_reader(_PAGE))
+            return self._write(_without_misread_types(self._database.sql(sql)).to_arrow_reader(_PAGE))
         except MemoryError:
             raise too_much_memory(self._limits) from None
         except (duckdb.Error, pyarrow.ArrowException, OSError, OverflowError, ValueError) as error:
@@ -166,6 +167,17 @@ class _Engine:
             names = (f"{field.name}_{number}" if number else field.name for number in count())
             columns[next(name for name in names if name not in columns)] = _kind(field.type).name
         return {"columns": list(columns.items()), "count": rows}
+
+
+def _without_misread_types(result: duckdb.DuckDBPyRelation) -> duckdb.DuckDBPyRelation:
+    """Turn values into text that DuckDB would hand to Arrow as a signed number, or as its own inner bytes."""
+    types = [str(each) for each in result.types]
+    if not any(map(_MISREAD.search, types)):
+        return result
+    names = (name.replace('"', '""') for name in result.columns)
+    casts = (f"::{_MISREAD.sub('VARCHAR', each)}" if _MISREAD.search(each) else "" for each in types)
+    columns = enumerate(zip(casts, names, strict=True), 1)
+    return result.project(", ".join(f'#{number}{cast} AS "{name}"' for number, (cast, name) in columns))
 
 
 def _writes(statement: str) -> InvalidInput:

@@ -79,3 +79,9 @@ def test_the_command_selects_as_export_does(p2pledger: Command, market: Path) ->
     options = "--as", "broker-1", "--asset", CASH, "--at", 10, "--format", "csv", "--directory", market
     done = p2pledger("sql", "select party, -total as short, '=' || height as party from register", *options)
     assert done.data.splitlines() == ["\ufeffparty,short,party_1", '"broker-1",-10000000,"\'=10"']
+
+
+def test_numbers_beyond_signed_128_bits_keep_their_value(ask: Ask) -> None:
+    largest = str(2**128 - 1)
+    sql = f"""SELECT '{largest}'::UHUGEINT AS "a""b", ['{largest}'::UHUGEINT] AS l, '{largest}0'::BIGNUM AS n, 1 AS i"""
+    assert ask(sql) == [[largest, [largest], f"{largest}0", 1]]
