@@ -211,7 +211,10 @@ class Inbox:
     def dismiss(self, number: int, note: str) -> Message:
         """Takes an open message out of the queue and keeps it. InvalidInput ``not_open`` for any other."""
         sql = "UPDATE messages SET status = 'dismissed', note = ?, changed_ms = ? WHERE number = ? AND status = 'open'"
-        if not self._run(f"{sql} RETURNING number", note, _now_ms(), self.get(number).number):
+        values = note, _now_ms(), self.get(number).number
+        with self._errors():
+            is_dismissed = self._file.execute(sql, values).rowcount
+        if not is_dismissed:
             raise InvalidInput(
                 f"message {number} is not open", why=f"it was {self.get(number).status}", code="not_open"
             )
