@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import logging
 import logging.handlers
+import os
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -40,11 +41,28 @@ class _Lines(logging.Formatter):
         return json.dumps(line, ensure_ascii=False)
 
 
+class _Files(logging.handlers.RotatingFileHandler):
+    def emit(self, record: logging.LogRecord) -> None:
+        """Begin a new file if another program has moved the old one away."""
+        if self.stream is not None and not _is_at(self.stream.fileno(), self.baseFilename):
+            with suppress(OSError):
+                moved, self.stream = self.stream, self._open()
+                moved.close()
+        super().emit(record)
+
+
+def _is_at(file: int, path: str) -> bool:
+    try:
+        return os.path.samestat(os.fstat(file), Path(path).stat())
+    except OSError:
+        return False
+
+
 class Journal:
     """Opened for one node; several in one process do not meet."""
 
     def __init__(self, path: Path, *, level: str) -> None:
-        self._handler = logging.handlers.RotatingFileHandler(
+        self._handler = _Files(
             path, maxBytes=_MAX_BYTES, backupCount=_KEPT, encoding="utf-8", errors="backslashreplace"
         )
         self._handler.setFormatter(_Lines())

@@ -104,6 +104,20 @@ def introduce(nodes: list[Process]) -> None:
             node.order(peers=peers)
 
 
+def test_log_rotation_with_sighup_does_not_end_a_node(tmp_path: Path) -> None:
+    node = Process(make_directory(tmp_path, genesis_of(1), 0).directory)
+    try:
+        node.report()
+        assert node.report()["ready"]
+        (node.directory / "node.log").rename(node.directory / "rotated")
+        node.process.send_signal(signal.SIGHUP)
+        node.let_go()
+        assert node.wait() == 0
+    finally:
+        node.close()
+    assert log_of(load_config(node.directory))[-1]["event"] == "ended"
+
+
 def test_a_validator_that_is_killed_comes_back_at_another_port_and_loses_nothing(
     nodes: list[Process], genesis: Genesis
 ) -> None:
