@@ -2,16 +2,22 @@
 
 A copy does not preserve the inodes and change times of files. They are recorded when the key is created, and compared
 at every start. A rollback of the whole disk preserves them, and is not detected.
+
+``chown`` and ``chmod`` alter the key's change time just as overwriting it does. ``VIEW_FILE`` tells them apart. It
+holds its own birth time, and is replaced by a new file while the node votes. So a version that was copied back holds
+the birth time of another file. Where the file system keeps no birth times, any change of the key counts as a copy.
 """
 
 from __future__ import annotations
 
+import ctypes
+import os
 from pathlib import Path
 from typing import Final
 
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.server.config import KEY_FILE
-from p2pledger.storage.files import write_durably
+from p2pledger.storage.files import sync_directory, write_durably
 from p2pledger.storage.tables import VOTES_FILE
 
 __all__ = [
@@ -25,7 +31,41 @@ __all__ = [
 
 ORIGINAL_FILE: Final = "original"
 VIEW_FILE: Final = "voted_view"
-"""Not named after the vote log: a copy of ``votes.db*`` must not bring an old one back."""
+"""A view (8 bytes) and the file's birth time. Not named after the vote log: a copy of ``votes.db*`` must not bring an
+old one back."""
+_AT_FDCWD, _STATX_BTIME = -100, 0x800
+_STATX_BYTES: Final = 256
+_BTIME: Final = slice(80, 92)
+"""Seconds and nanoseconds in ``struct statx``, whose layout is the same on all processors."""
+
+
+def _birth_time(path: Path) -> bytes:
+    """Empty if the system does not know it."""
+    statx, result = getattr(ctypes.CDLL(None), "statx", None), ctypes.create_string_buffer(_STATX_BYTES)
+    if statx is None or statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, result):
+        return b""
+    return result.raw[_BTIME] if ctypes.c_uint32.from_buffer(result).value & _STATX_BTIME else b""
+
+
+def _noted_view(directory: Path) -> int:
+    path = directory / VIEW_FILE
+    return int.from_bytes(path.read_bytes()[:8], "big") if path.exists() else 0
+
+
+def _note_view(directory: Path, view: int) -> None:
+    partial = directory / f"{VIEW_FILE}.partial"
+    partial.unlink(missing_ok=True)
+    with partial.open("xb") as file:
+        file.write(view.to_bytes(8, "big") + _birth_time(partial))
+        file.flush()
+        os.fsync(file.fileno())
+    partial.replace(directory / VIEW_FILE)
+    sync_directory(directory)
+
+
+def _is_view_original(directory: Path) -> bool:
+    birth = _birth_time(directory / VIEW_FILE)
+    return bool(birth) and (directory / VIEW_FILE).read_bytes()[8:] == birth
 
 
 def _fingerprint(directory: Path) -> bytes:
@@ -37,21 +77,26 @@ def _fingerprint(directory: Path) -> bytes:
 def mark_original(directory: Path) -> None:
     """Declare that the vote log in this directory is the newest one of its key."""
     write_durably(directory / ORIGINAL_FILE, _fingerprint(directory))
+    _note_view(directory, _noted_view(directory))
 
 
 def is_marked_original(directory: Path) -> bool:
     """Whether there is a mark, and these are its files."""
     path = directory / ORIGINAL_FILE
-    return path.exists() and _fingerprint(directory).startswith(path.read_bytes())
+    if not path.exists():
+        return False
+    marked, found = path.read_bytes().split(), _fingerprint(directory).split()
+    if len(marked) > 2 and _is_view_original(directory):
+        marked[2] = found[2]  # The change time.
+    return found[: len(marked)] == marked
 
 
 def require_newest_votes(directory: Path, view: int) -> None:
-    """Notes how far the vote log of a marked directory reaches, at each start and stop.
+    """Notes how far the vote log of a marked directory reaches: at each start and stop, and every few seconds.
 
     BadConfiguration ``old_vote_log`` if it reached further before: a file that is overwritten keeps its inode.
     """
-    path = directory / VIEW_FILE
-    noted = int.from_bytes(path.read_bytes()[:8], "big") if path.exists() else 0
+    noted = _noted_view(directory)
     if view < noted:
         raise BadConfiguration(
             "an older vote log was put back",
@@ -61,23 +106,21 @@ def require_newest_votes(directory: Path, view: int) -> None:
             code="old_vote_log",
         )
     if view > noted and (directory / ORIGINAL_FILE).exists():
-        write_durably(path, view.to_bytes(8, "big"))
+        _note_view(directory, view)
 
 
 def require_original(directory: Path) -> None:
     """BadConfiguration ``copied_directory`` if these are not the files that were marked. Unmarked ones pass."""
-    path = directory / ORIGINAL_FILE
-    if not path.exists():
+    if not (directory / ORIGINAL_FILE).exists():
         return
-    marked, found = path.read_bytes(), _fingerprint(directory)
-    if not found.startswith(marked):
+    if not is_marked_original(directory):
         raise BadConfiguration(
-            "this validator's directory is a copy, or its key file has a new owner or mode",
+            "this validator's directory is a copy",
             where=str(directory),
             why="with an old vote log it could contradict its own votes",
             hint="If it is a backup: p2pledger node rekey. If it is the newest state, and the original will never run "
             "again: p2pledger node moved",
             code="copied_directory",
         )
-    if found != marked:
+    if (directory / ORIGINAL_FILE).read_bytes() != _fingerprint(directory) or not _is_view_original(directory):
         mark_original(directory)

@@ -26,7 +26,7 @@ from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import Record
-from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
+from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.server.addresses import Addresses
 from p2pledger.server.archive import StoreArchive, recovery_of
@@ -47,10 +47,11 @@ from p2pledger.server.journal import Journal
 from p2pledger.server.operator_services import Attendant
 from p2pledger.server.pruning import Pruner, in_background
 from p2pledger.server.readiness import Readiness
-from p2pledger.server.restore_detection import require_newest_votes, require_original
+from p2pledger.server.restore_detection import ORIGINAL_FILE, require_newest_votes, require_original
 from p2pledger.server.retention import RetainingArchive
 from p2pledger.server.rules_file import watch_rules_file
 from p2pledger.server.running import MakePeer, PeerFace, RunningServer, Stats
+from p2pledger.server.safety_stop import record_stop, require_no_stop
 from p2pledger.server.shaper import Shaper
 from p2pledger.server.snapshots import SnapshotWriter, with_snapshot
 from p2pledger.server.timings import TimingsWriter
@@ -65,6 +66,7 @@ __all__ = ["MakePeer", "PeerFace", "RunningServer", "Stats", "serve"]
 _BEHIND_MS: Final = 1_000
 """How far the machine's clock may be behind the ledger before anybody is told."""
 _POLL_S: Final = 0.01
+_NOTE_VOTES_S: Final = 2.0
 
 
 async def serve(
@@ -238,6 +240,8 @@ class _Node:
                 await nursery.start(sessions.run)
                 nursery.start_soon(self._transfer, driver)
                 nursery.start_soon(self._rebuild_turns_when_wanted)
+                if self.store.knows_votes and not self.config.read_only:
+                    nursery.start_soon(self._note_votes)
                 sessions.set_peers(self.config.peer_addresses)
                 nursery.start_soon(
                     watch_rules_file, self.config.directory, genesis.network_id, rules_read, journal.write
@@ -251,6 +255,9 @@ class _Node:
                     await attendant.start(nursery, running)
                 task_status.started(running)
                 await driver.run()
+            except NodeStopped as stop:
+                record_stop(self.config.directory, stop.code, str(stop))
+                raise
             finally:
                 # Hang up politely also when the node has to stop: the last words of others may depend on it.
                 with trio.CancelScope(shield=True):
@@ -263,6 +270,15 @@ class _Node:
             own_thread = trio.CapacityLimiter(1)
             await trio.to_thread.run_sync(self.store.keep_transferring, abandon_on_cancel=True, limiter=own_thread)
         driver.stop()
+
+    async def _note_votes(self) -> None:
+        """Record the progress of the vote log, so that a copy from earlier in this run is recognised after a crash."""
+        while (self.config.directory / ORIGINAL_FILE).exists():
+            await trio.sleep(_NOTE_VOTES_S)
+            with suppress(OSError, P2PLedgerError):  # The vote log's own writes report a failing disk.
+                await trio.to_thread.run_sync(
+                    lambda: require_newest_votes(self.config.directory, self.store.voted_view())
+                )
 
     async def _stored(self, height: int) -> None:
         """Wait until ``chain.db`` has a final block."""
@@ -305,6 +321,7 @@ async def _opened(
     config: ServerConfig, journal: Journal, clock: Clock, make_peer: MakePeer | None
 ) -> AsyncIterator[_Node]:
     """The node of a directory, with everything that was final when it last ended."""
+    require_no_stop(config.directory)
     genesis, keypair = load_genesis(config.directory), load_keypair(config.directory)
     if keypair.is_external and genesis.engine == "dpos":
         why = "a delegate derives its secrets from the seed of its key"

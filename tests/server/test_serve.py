@@ -24,6 +24,7 @@ from p2pledger.primitives.errors import InvalidInput, NodeStopped, P2PLedgerErro
 from p2pledger.primitives.keys import Keypair
 from p2pledger.server import ServerConfig, serve
 from p2pledger.server.config import load_keypair
+from p2pledger.server.safety_stop import clear_stop
 from p2pledger.server.serve import PeerFace, RunningServer
 from p2pledger.storage.database import Connection
 from p2pledger.storage.errors import StorageFailed
@@ -209,6 +210,35 @@ async def test_a_halt_ends_the_node_with_its_code_and_the_log_says_why(tmp_path:
     assert caught.value.code == "foreign_state_root"
     stopped = [line for line in log_of(config) if line["event"] == "stopped"]
     assert [line["code"] for line in stopped] == ["foreign_state_root"]
+
+
+@pytest.mark.parametrize(
+    ("code", "remedy"),
+    [("finality_violated", "clear"), ("foreign_state_root", "delete the blocks"), ("unknown_rules", "none")],
+)
+async def test_a_safety_stop_lasts_until_the_operator_acts(tmp_path: Path, code: str, remedy: str) -> None:
+    class Halting(Peer):
+        def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]:
+            return [Halt(code, "two blocks are final")]
+
+    def make(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> PeerFace:
+        return Halting(genesis, keypair, name=name, archive=archive, recovery=recovery)
+
+    config = make_directory(tmp_path, genesis_of(1), 0)
+    with pytest.raises(NodeStopped):
+        await serve(config, make_peer=make)
+    for _ in range(2 * (remedy != "none")):
+        with pytest.raises(InvalidInput, match=f"{code}: two blocks are final.*clear-stop") as caught:
+            await serve(config)
+        assert (caught.value.code, caught.value.exit_code) == ("safety_stop", 3)
+    if remedy == "clear":
+        clear_stop(config.directory)
+    elif remedy == "delete the blocks":
+        for path in config.directory.glob("chain.db*"):
+            path.unlink()
+    for _ in range(2):
+        async with running(config) as [server]:
+            assert server.votes
 
 
 async def test_a_bug_is_not_hidden(tmp_path: Path) -> None:

@@ -329,6 +329,37 @@ def moved(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
     say(f"{institution.card.name} votes from this directory; delete the one that it came from")
 
 
+@app.command("clear-stop")
+@command
+def clear_stop(
+    node: Annotated[str, typer.Argument(help="One node of a local cluster; all of them if not given.")] = "",
+    yes: Annotated[bool, typer.Option("--yes", help="Confirm that the cause has been dealt with.")] = False,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+) -> None:
+    """Let a node start again after it stopped for a fork or a foreign state root.
+
+    Without --yes it only gives the reason for the stop.
+    """
+    from p2pledger.cluster.consortium import node_directory, suggestion
+    from p2pledger.cluster.institution import stored_nodes
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.server import safety_stop
+
+    names = list(stored_nodes(directory))
+    if node and node not in names:
+        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, names), code="unknown_node")
+    folders = {name: node_directory(directory, name) for name in ([node] if node else names)}
+    stops = {name: reason for name, folder in folders.items() if (reason := safety_stop.recorded_stop(folder))}
+    if not stops:
+        say("no node here has a safety stop")
+    for name, reason in stops.items():
+        if not yes:
+            hint = "Follow docs/operating/forks.md, then run this again with --yes"
+            raise InvalidInput(f"{name} stopped for safety", why=reason, hint=hint, code="usage")
+        safety_stop.clear_stop(folders[name])
+        say(f"{name} may start again; it had stopped with {reason}")
+
+
 def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: object) -> None:
     from p2pledger.cluster.admitting import write_admission
 

@@ -1,0 +1,58 @@
+"""Keeps a node stopped after it has seen a fork or a foreign state root, until its operator clears the stop.
+
+A restarted node has forgotten the rival block, so it would go on and report itself healthy.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.storage.files import remove_durably, write_durably
+from p2pledger.storage.tables import CHAIN_FILE
+
+STOP_FILE: Final = "safety_stop"
+_LASTING_CODES: Final = frozenset({"finality_violated", "foreign_state_root"})
+"""Other stops recur at each start for as long as their cause lasts."""
+_MAX_BYTES: Final = 4_096
+
+
+def record_stop(directory: Path, code: str, sentence: str) -> None:
+    """Record a stop, if it is of a kind that must last."""
+    if code in _LASTING_CODES:
+        try:
+            write_durably(directory / STOP_FILE, f"{code}: {sentence}\n".encode(errors="replace"))
+        except OSError:
+            with suppress(OSError):  # A full disk usually still takes an empty file.
+                (directory / STOP_FILE).touch()
+
+
+def recorded_stop(directory: Path) -> str | None:
+    """Return the reason for a stop that is in force."""
+    try:
+        with (directory / STOP_FILE).open("rb") as file:
+            return file.read(_MAX_BYTES).decode(errors="replace").strip() or "the node's log has the reason"
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        return f"{STOP_FILE} cannot be read: {error.strerror}"
+
+
+def clear_stop(directory: Path) -> None:
+    remove_durably(directory / STOP_FILE)
+
+
+def require_no_stop(directory: Path) -> None:
+    """Raise BadConfiguration ``safety_stop``, whose exit code service managers do not restart.
+
+    An operator who has deleted the block log has abandoned the disputed chain, which clears the stop too.
+    """
+    if (reason := recorded_stop(directory)) is None:
+        return
+    if (directory / CHAIN_FILE).exists():
+        hint = "Find the cause (docs/operating/forks.md), then run: p2pledger node clear-stop"
+        what = "this node stopped for safety, and waits for its operator"
+        raise BadConfiguration(what, where=str(directory), why=reason, hint=hint, code="safety_stop")
+    clear_stop(directory)

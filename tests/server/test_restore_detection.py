@@ -1,0 +1,67 @@
+"""A new owner or mode is told apart from files that were copied back over the old ones."""
+
+import os
+import shutil
+import subprocess
+import time
+
+import pytest
+
+from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.server.config import KEY_FILE
+from p2pledger.server.restore_detection import VIEW_FILE, mark_original, require_newest_votes, require_original
+
+
+def next_tick(path):
+    """File times advance in ticks of the kernel's clock."""
+    probe = path.parent / "probe"
+    probe.touch()
+    before = probe.stat().st_ctime_ns
+    while probe.stat().st_ctime_ns < before + 10_000_000:
+        time.sleep(0.001)
+        probe.touch()
+
+
+@pytest.fixture
+def folder(tmp_path):
+    path = tmp_path / "node"
+    path.mkdir()
+    for name in KEY_FILE, "votes.db":
+        (path / name).write_text("content")
+    mark_original(path)
+    if len((path / VIEW_FILE).read_bytes()) == 8:
+        pytest.skip("this file system keeps no birth times")
+    next_tick(path)
+    return path
+
+
+@pytest.mark.parametrize("view", [0, 7], ids=["before the first start", "after votes"])
+def test_chown_and_chmod_do_not_block_a_start(folder, view):
+    require_newest_votes(folder, view)
+    for _ in range(2):
+        for path in folder.iterdir():
+            os.chown(path, os.getuid(), os.getgid())
+            path.chmod(0o600)
+        require_original(folder)
+        next_tick(folder)
+
+
+@pytest.mark.parametrize("option", ["-a", "-r"])
+def test_a_backup_that_is_copied_over_the_files_is_noticed(folder, tmp_path, option):
+    require_newest_votes(folder, 7)
+    shutil.copytree(folder, tmp_path / "backup")
+    next_tick(folder)
+    require_newest_votes(folder, 8)
+    subprocess.run(["cp", option, f"{tmp_path}/backup/.", folder], check=True)
+    for _ in range(2):
+        with pytest.raises(BadConfiguration, match="is a copy"):
+            require_original(folder)
+
+
+def test_a_directory_of_an_earlier_release_survives_a_chown_after_its_first_start(folder):
+    (folder / VIEW_FILE).write_bytes((7).to_bytes(8, "big"))
+    require_original(folder)
+    (folder / KEY_FILE).chmod(0o400)
+    require_original(folder)
+    with pytest.raises(BadConfiguration, match="up to view 7"):
+        require_newest_votes(folder, 6)
