@@ -62,7 +62,7 @@ _UNITS: Final = (
 _PERCENT: Final = frozenset({"fill", "share", "upper_bound", "last_pass", "first_fail"})
 """Shares of 1 whose names do not end so."""
 _VERDICTS: Final = ("correct", "sustained", "passed")
-TEXTS: Final = frozenset({"arrivals", "faults", "near", "what", "why"})
+TEXTS: Final = frozenset({"arrivals", "check", "faults", "figure", "near", "refusal", "stage", "what", "why"})
 """Columns of words: they are read from the left, and may take several lines."""
 
 

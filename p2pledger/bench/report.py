@@ -17,6 +17,7 @@ from p2pledger.bench.results import Results
 from p2pledger.bench.settlement_run import lag_allowed_ms
 from p2pledger.bench.stages import STAGES, stage_rows
 from p2pledger.bench.tables import histogram_of
+from p2pledger.bench.year.summary import year_plots
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["PLOTS", "page", "write_report"]
@@ -81,12 +82,14 @@ def page(results: Results) -> str:
     plots = "".join(PLOTS[results.kind](results, runs)) if results.kind in PLOTS else ""
     summary = f"<h2>Summary</h2>{_facts(results.summary)}" if results.summary else ""
     title = "p2pledger tune" if results.kind == "tune" else f"p2pledger bench {escape(results.kind)}"
+    clock = "Times are wall-clock times of real processes; loopback is not a wide-area network."
+    if results.kind == "year":
+        clock = "Blocks, views, reports and the comparison are measured in processor time."
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width">'
         f"<title>{title}</title><style>{_STYLE}</style></head><body>"
-        f"<h1>{title}</h1>{partial}<p>{escape(results.note)}. "
-        "Times are wall-clock times of real processes; loopback is not a wide-area network.</p>"
+        f"<h1>{title}</h1>{partial}<p>{escape(results.note)}. {clock}</p>"
         f"{summary}<h2>Results</h2><div class='wide'>{_table(results.rows)}</div>{plots}"
         f"<h2>Machine</h2>{_facts(asdict(results.machine))}"
         f"<h2>Arguments</h2>{_facts(results.arguments)}</body></html>\n"
@@ -297,5 +300,6 @@ PLOTS: dict[str, Callable[[Results, Sequence[Mapping[str, Any]]], Iterator[str]]
     "gossip": _gossip_plots,
     "capacity": _capacity_plots,
     "tune": _tune_plots,
+    "year": year_plots,
 }
 """Plots by kind of results."""

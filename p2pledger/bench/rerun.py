@@ -9,6 +9,8 @@ from pathlib import Path
 from p2pledger.bench import capacity, finality, gossip, storage, tune
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.results import Results
+from p2pledger.bench.year.plan import Plan
+from p2pledger.bench.year.run import measure_year
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["run_again"]
@@ -29,6 +31,8 @@ def run_again(before: Results, folder: Path, progress: Progress) -> Results:
                 measure = partial(storage.measure_storage, storage.Settings.of(before.arguments))
             case "tune":
                 measure = partial(tune.tune, tune.Settings(**before.arguments))
+            case "year":
+                measure = partial(measure_year, Plan(**before.arguments))
             case _:
                 raise _unknown(before.kind)
     except (KeyError, TypeError) as error:

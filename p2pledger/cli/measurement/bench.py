@@ -446,6 +446,50 @@ def bench_storage(
     show(results, as_json)
 
 
+@app.command("year")
+@command
+def bench_year(
+    days: Annotated[int, typer.Option("--days", min=1, max=2_500, help="Business days.")] = 50,
+    trades: Annotated[int, typer.Option("--trades", min=10, max=5_000_000, help="Trades a day.")] = 300,
+    retention: Annotated[
+        int,
+        typer.Option("--retention", min=0, max=2_500, help="Business days that finished records stay; 0: for ever."),
+    ] = 2,
+    duplicate_window: Annotated[
+        int, typer.Option("--duplicate-window", min=1, max=2_500, help="Calendar days that their identifiers stay.")
+    ] = 30,
+    index: Annotated[bool, typer.Option("--index/--no-index", help="Keep the index, and time the reports.")] = True,
+    measure_every: Annotated[
+        int,
+        typer.Option(
+            "--measure-every",
+            metavar="DAYS",
+            min=0,
+            max=2_500,
+            help="Days between snapshots, restarts and queries; 0: a tenth of the run, at least 10.",
+        ),
+    ] = 0,
+    runs: Annotated[int, typer.Option("--runs", min=1, max=100, help="Repetitions of the compared restarts.")] = 3,
+    seed: Annotated[int, typer.Option("--seed", help="Of keys and trades.")] = 1,
+    out: OutOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Play business days through one validator, its store and its index, and measure what grows.
+
+    \b
+    Examples: p2pledger bench year
+              p2pledger bench year --days 250 --trades 10000
+              p2pledger bench year --days 10 --trades 400000 --no-index
+    """
+    from p2pledger.bench.year.plan import Plan
+    from p2pledger.bench.year.run import measure_year
+
+    plan = Plan(days, trades, retention, duplicate_window, index, measure_every, runs, seed)
+    with Watched() as watched:
+        results = measure_year(plan, folder_of("year", out), watched)
+    show(results, as_json)
+
+
 @app.command("all")
 @command
 def bench_all(

@@ -91,6 +91,10 @@ class MovedInBulk:
     def __iter__(self) -> Iterator[Movement]:
         return (movement for _, movement in moved_in_bulk(self.data))
 
+    def count(self) -> int:
+        """Return the number of trades."""
+        return len({fields[4] for fields in _MOVED.iter_unpack(self.data)})
+
 
 _MOVED: Final = Struct(">IBBB32s16s32s32sQ")
 _CAUSES: Final = {Bucket.SETTLING: Cause.SETTLEMENT, Bucket.COMMITTED: Cause.RETURN}

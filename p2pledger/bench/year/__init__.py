@@ -1,0 +1,1 @@
+"""``p2pledger bench year``: business days through one validator, its store and its index. ``run.py`` is the entry."""

@@ -1,0 +1,70 @@
+"""Asks every view of the ledger about a state, and measures its time and the rows that it reads."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from p2pledger.bench.year.timing import Timed, best_ms
+from p2pledger.ledger.books import Readable
+from p2pledger.ledger.market.overview.views import ARGUMENTS, NoView, view
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.codec import Value
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """The reader's key, and arguments by their name in a view's schema. Others get the least value of their kind."""
+
+    reader: bytes
+    values: Mapping[str, Value]
+
+    def arguments(self, name: str) -> tuple[Value, ...]:
+        return tuple(self.values.get(field.name, _least(field.shape)) for field in ARGUMENTS[name])
+
+
+def _least(shape: tuple[Any, ...]) -> Value:
+    kind, low = (*shape, 0)[:2]
+    values: dict[str, Value] = {"number": low, "switch": False, "text": "-" * low, "bytes": bytes(low), "list": ()}
+    return values.get(kind, b"")
+
+
+class _Counted:
+    """A state that counts the rows read from it."""
+
+    def __init__(self, state: Readable) -> None:
+        self._state, self.rows = state, 0
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        self.rows += 1
+        return self._state.get(table, key)
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
+    ) -> list[tuple[bytes, bytes]]:
+        page = self._state.scan(table, prefix, after, limit)
+        self.rows += max(1, len(page))
+        return page
+
+
+def time_views(states: Sequence[tuple[Readable, BlockContext, Question]]) -> dict[str, list[Timed]]:
+    """For each view, one measurement for each state."""
+    found = {}
+    for name in ARGUMENTS:
+        times_ms = best_ms([partial(_ask, name, *each) for each in states])
+        found[name] = []
+        for (state, place, question), cpu_ms in zip(states, times_ms, strict=True):
+            counted = _Counted(state)
+            refusal = _ask(name, counted, place, question)
+            found[name].append(Timed(cpu_ms, counted.rows, refusal))
+    return found
+
+
+def _ask(name: str, state: Readable, place: BlockContext, question: Question) -> str:
+    try:
+        view(state, place, question.reader, name, question.arguments(name))
+    except NoView as refusal:
+        return refusal.code
+    return ""
