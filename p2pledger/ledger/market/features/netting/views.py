@@ -139,8 +139,10 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
             cover = min(prices.cover_value(account), U64_MAX)
             members.append(MemberLine(account, member.cap, cover, owes, member.is_in_default))
     is_gross = market.mode is NettingMode.GROSS
-    numbers = range(market.cycle - is_gross, 0, -1)[:_MOST_CYCLES]
-    kept = [number for number in numbers if books.row(CycleRow, CycleRow.key(cycle_id(market, number)))]
+    newest = market.cycle - is_gross
+    after = CycleRow.key(cycle_id(market, max(0, newest - _MOST_CYCLES)))
+    keys = (key for key, _ in books.rows(CycleRow, CycleRow.prefix(market.id), after))
+    kept = [number for key in keys if (number := int.from_bytes(key[17:21], "big")) <= newest][::-1]
     return NettingMarket(
         market.name,
         market.mode.name.lower(),
