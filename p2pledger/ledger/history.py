@@ -68,10 +68,8 @@ _STATUS_EVENTS: Final = {
 def first_history(block: Block, state: core.Version) -> History:
     """Return the rows of the state with which an index begins. It has no events."""
     changes = _changes(core.empty_state(KEY_WIDTHS), state)
-    named = ((key, _fields(row or b"")[_REFERENCE]) for key, _, row in changes.get(Table.INSTRUCTIONS, ()))
-    found = sorted(mark for key, reference in named for mark in _reference_marks(key, reference))
     header, rows, tables = block.header, _rows(changes), _tables(changes, state)
-    return History(block.height, block.id, header.time_ms, b"", b"", {}, {}, rows, header.encode(), tables, found)
+    return History(block.height, block.id, header.time_ms, b"", b"", {}, {}, rows, header.encode(), tables)
 
 
 def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]) -> History:

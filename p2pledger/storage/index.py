@@ -212,7 +212,7 @@ class Index(IndexReader):
         """Insert the versions in key order over all blocks, so that each page is written once."""
         write = self._writer
         newest = "SELECT tbl, max(segment), versions FROM segments GROUP BY tbl"
-        segments = {table: (segment, versions) for table, segment, versions in write.execute(newest)}
+        segments: dict[int, tuple[int, int]] = {table: (number, size) for table, number, size in write.execute(newest)}
         waiting: defaultdict[int, list[tuple[bytes, int, bytes | None]]] = defaultdict(list)
 
         def flush(table: int) -> int:

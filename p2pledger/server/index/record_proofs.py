@@ -125,9 +125,7 @@ def _may_read(read: Reading, place: marks.Place) -> bool:
     events = [each for one in FEATURES if not isinstance(one.statement, NotApplicable) for each in one.statement]
     accounts = [account for each in events if each.row is kind for account in each.accounts(books, key, row)]
     accounts += [getattr(row, name, b"") for name in _SIDES]
-    return scope.may_read_row(table, key) or scope.may_read_any(
-        account for account in accounts if isinstance(account, bytes) and len(account) == 32
-    )
+    return scope.may_read_row(table, key) or scope.may_read_any(account for account in accounts if account)
 
 
 def _finality(past: Past, height: int) -> tuple[tuple[bytes, ...], bytes]:
