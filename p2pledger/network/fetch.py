@@ -9,7 +9,7 @@ Hashes name what they ask for, so a wrong answer cannot be taken for it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -46,7 +46,9 @@ class _Wanted:
 class Fetcher:
     """The wanted items of one kind. Pure: it says whom to ask; the peer asks."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_needed: Callable[[bytes], bool] | None = None) -> None:
+        """An item that fails ``is_needed`` is forgotten once everybody has been asked for it in vain."""
+        self._is_needed = is_needed
         self._wanted: dict[bytes, _Wanted] = {}
         self.given_up = 0
         """Items that were forgotten: too many are wanted, or nobody has sent them in many turns."""
@@ -106,6 +108,9 @@ class Fetcher:
             order = [peer for peer in wanted.hints if peer in peers]
             order += [peer for peer in peers if peer not in order]
             if wanted.turn >= max(_EAGER_TURNS, wanted.rested + len(order)):
+                if self._is_needed is not None and not self._is_needed(item):
+                    del self._wanted[item]
+                    continue
                 wanted.rested = wanted.turn
                 wanted.due_ms = now_ms + (_PATIENCE_MS << min(wanted.round, _MOST_DOUBLINGS))
                 wanted.round += 1

@@ -179,7 +179,7 @@ class Peer:
         self.nodes: dict[bytes, PeerSession] = {}
         """The sessions with other nodes, by node key."""
         self._sessions: dict[int, PeerSession] = {}
-        self._batches = Fetcher()
+        self._batches = Fetcher(self.node.chain.names)
         self._conduct = Conduct()
         self._relay = Relay(keypair.public_key, relays=True, degree=degree) if degree else None
         self._told: dict[bytes, None] = {}

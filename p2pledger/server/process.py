@@ -41,9 +41,7 @@ _SETTLED_S: Final = 1.0
 
 def prepare_process() -> None:
     """Adjust a process that runs one node and nothing else."""
-    signal.signal(
-        signal.SIGHUP, signal.SIG_IGN
-    )  # A closed terminal, or log rotation, which the log notices.
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # A closed terminal, or log rotation, which the log notices.
     raise_open_files()
     sys.setswitchinterval(SWITCH_S)
     timer = threading.Timer(_SETTLED_S, collapse_heap)

@@ -81,3 +81,13 @@ def test_what_nobody_has_is_asked_for_less_and_less() -> None:
             fetcher.missing_at(request.peer, request.items)
     assert asked[:8] == [100 * turn for turn in range(8)], "at first at once, from one to the other"
     assert asked[8::2] == [1_300, 2_500, 4_700, 8_900, 17_100, 33_300]
+
+
+def test_an_item_that_nobody_has_is_forgotten_when_it_is_no_longer_needed() -> None:
+    needed = {ITEM, OTHER}
+    fetcher = Fetcher(needed.__contains__)
+    fetcher.want([ITEM, OTHER], (C,))
+    needed.remove(OTHER)
+    for _ in range(20):
+        fetcher.requests([A, B, C], fetcher.next_due_ms)
+    assert (ITEM in fetcher, OTHER in fetcher) == (True, False)

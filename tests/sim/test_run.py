@@ -42,6 +42,11 @@ def test_seeds_without_a_violation(engine: str, seeds: range) -> None:
 
 
 @pytest.mark.slow
+def test_nobody_keeps_asking_for_the_batches_of_abandoned_proposals() -> None:
+    assert not run_seed(1_531, business=False).violations
+
+
+@pytest.mark.slow
 def test_a_longer_life() -> None:
     assert not run_seed(1_001, seconds=20).violations
 
