@@ -20,7 +20,7 @@ from p2pledger.ledger.tables import Table
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.responses.views import InstructionStatement
-from p2pledger.server.config import load_keypair
+from p2pledger.server.config import load_config, load_keypair, write_config
 from p2pledger.server.index.past import Past
 from p2pledger.server.index.record_proofs import record_proof
 from p2pledger.storage.index_reader import IndexReader
@@ -214,7 +214,7 @@ def test_a_message_that_has_retired_is_a_duplicate(market: Retired) -> None:
 
 
 def test_the_index_outlives_the_blocks_until_it_is_pruned_itself(market: Retired, monkeypatch) -> None:
-    """The last test: it stops the cluster."""
+    """The last test: it deletes the history."""
     folder, name = folder_of(market.directory, ""), market.cluster.nodes[0]
     prune = "storage", "prune-index", name, "--keep-days", 1, "--json"
     assert market.run(*prune).values["code"] == "directory_in_use"
@@ -241,3 +241,12 @@ def test_the_index_outlives_the_blocks_until_it_is_pruned_itself(market: Retired
         assert past.view("positions", (market.before.line.by,), height=first - 1, key=key)
         with pytest.raises(NoView, match="where this index begins"):
             past.view("instruction", (market.trade,), height=last, key=key)
+        # A restart keeps the pruned index, although the node is an archive. With the setting it goes on pruning.
+        write_config(replace(load_config(folder), index_keep_days=1))
+        market.cluster.restart(name)
+        market.cluster.advance(timedelta(days=2))
+        ledger = market.cluster.ledger("broker-8")
+        while past.index.base < last:
+            height = ledger.transfer("broker-8", "broker-7", CASH, 1).height
+            list(ledger.events("broker-8", after=height - 1, until=height))
+            assert past.index.base >= first - 1
