@@ -56,6 +56,7 @@ cdef extern from "p2l.h" nogil:
         P2L_NO_MEMORY
         P2L_MALFORMED
         P2L_WRONG_TABLES
+        P2L_UNSORTED
         P2L_TABLES
         P2L_TABLE_HEIGHT
         P2L_RECEIPT_MAX
@@ -158,6 +159,13 @@ cdef extern from "p2l.h" nogil:
     void p2l_state_root(const p2l_state *state, uint8_t *root)
     void p2l_state_table_root(const p2l_state *state, unsigned table, uint8_t *root)
     int p2l_state_differs(const p2l_state *one, const p2l_state *other, unsigned table)
+
+    void p2l_state_size(const p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t *rows,
+                        uint64_t *size_bytes)
+    size_t p2l_chunk_room(const p2l_state *state, unsigned table, const uint8_t *after, size_t limit)
+    p2l_span p2l_chunk_write(const p2l_state *state, unsigned table, const uint8_t *after, uint8_t *out, size_t room,
+                             p2l_span *last)
+    int p2l_chunk_add(p2l_state *state, p2l_span chunk, int keeps_rows)
 
     struct p2l_proof:
         p2l_span leaf_key
@@ -1427,6 +1435,47 @@ cdef class Version(_State):
         finally:
             self.leave()
 
+    def size(self, table, prefix=b""):
+        """The number of rows with this prefix, and the bytes of their keys and values."""
+        cdef p2l_state *state = self.enter()
+        cdef unsigned number
+        cdef bytes start
+        cdef uint64_t rows = 0, size_bytes = 0
+        try:
+            number = as_table(state, table)
+            start = as_prefix(state, number, prefix)
+            p2l_state_size(state, number, pointer(start), <size_t> len(start), &rows, &size_bytes)
+            return rows, size_bytes
+        finally:
+            self.leave()
+
+    def export_chunk(self, table, after, limit_bytes):
+        """The snapshot chunk with the rows above `after`, and its last key; None if there are none."""
+        cdef p2l_state *state = self.enter()
+        cdef unsigned number
+        cdef bytes start
+        cdef const uint8_t *after_pointer = NULL
+        cdef uint8_t *out = NULL
+        cdef size_t room
+        cdef p2l_span chunk, last
+        try:
+            number = as_table(state, table)
+            if after is not None:
+                start = as_width(after, p2l_state_width(state, number), "after")
+                after_pointer = pointer(start)
+            room = p2l_chunk_room(state, number, after_pointer, as_index(limit_bytes, 2**32, "limit_bytes"))
+            if room == 0:
+                return None
+            out = <uint8_t *> malloc(room)
+            if out == NULL:
+                raise MemoryError
+            with nogil:
+                chunk = p2l_chunk_write(state, number, after_pointer, out, room, &last)
+            return copied(chunk.data, chunk.size), copied(last.data, last.size)
+        finally:
+            free(out)
+            self.leave()
+
     def branch(self):
         """A new branch that starts with this state."""
         cdef Branch branch = Branch.__new__(Branch)
@@ -1509,6 +1558,25 @@ cdef class Branch(_State):
             self.finish(
                 p2l_state_put(state, number, pointer(row_key), pointer(row_value), <size_t> len(row_value))
             )
+        finally:
+            self.leave()
+
+    def import_chunk(self, data, keeps_rows=True):
+        """Adds the rows of a snapshot chunk, which must follow all rows that are there. ValueError otherwise."""
+        cdef p2l_state *state = self.enter()
+        cdef bytes chunk
+        cdef p2l_span span
+        cdef int status, keeps
+        try:
+            chunk = as_bytes(data, "data")
+            span, keeps = span_of(chunk), bool(keeps_rows)
+            with nogil:
+                status = p2l_chunk_add(state, span, keeps)
+            if status == P2L_MALFORMED:
+                raise ValueError("a chunk of a snapshot is malformed")
+            if status == P2L_UNSORTED:
+                raise ValueError("the rows of a snapshot are not in order")
+            self.finish(status)
         finally:
             self.leave()
 

@@ -12,6 +12,7 @@ from types import TracebackType
 from typing import Self
 
 from p2pledger._reference.arguments import as_bytes, as_index, as_limit, as_uint64, as_width
+from p2pledger._reference.codec import decode_value, encode_value, has_shape
 from p2pledger._reference.execute import (
     PLAIN_WIDTHS,
     TABLE_NATIVE,
@@ -48,6 +49,7 @@ def empty_state(key_widths: Mapping[int, int]) -> "Version":
 
 
 _generations = itertools.count(1)
+_CHUNK_OVERHEAD = 16
 
 
 def _check_scan(
@@ -161,6 +163,29 @@ class Version:
         tables, before = self._tables(), _as_version(since)._tables()
         return [table for table in range(TABLES) if tables.table_root(table) != before.table_root(table)]
 
+    def size(self, table: int, prefix: bytes = b"") -> tuple[int, int]:
+        """The number of rows with this prefix, and the bytes of their keys and values."""
+        tables = self._tables()
+        sizes = [len(key) + len(value) for key, value in tables.rows(*tables.check_prefix(table, prefix))]
+        return len(sizes), sum(sizes)
+
+    def export_chunk(self, table: int, after: bytes | None, limit_bytes: int) -> tuple[bytes, bytes] | None:
+        """The snapshot chunk with the rows above `after`, and its last key; None if there are none.
+
+        It has as many rows as fit into `limit_bytes`, and one at least. The chunk and each row count 16 bytes more.
+        """
+        tables = self._tables()
+        number = tables.check_table(table)
+        cursor = None if after is None else as_width(after, tables.widths[number], "after")
+        left = as_index(limit_bytes, 2**32, "limit_bytes") - _CHUNK_OVERHEAD
+        rows: list[tuple[bytes, bytes]] = []
+        for key, value in tables.rows(number, after=cursor):
+            left -= len(key) + len(value) + _CHUNK_OVERHEAD
+            if rows and left < 0:
+                break
+            rows.append((key, value))
+        return (encode_value((number, rows)), rows[-1][0]) if rows else None
+
     def branch(self) -> "Branch":
         """A new branch that starts with this state."""
         tables = self._tables()
@@ -225,6 +250,30 @@ class Branch:
             if len(row_value) > VALUE_SIZE_MAX:
                 raise ValueError(f"value must have at most {VALUE_SIZE_MAX} bytes")
             tables.put(number, row_key, row_value)
+
+    def import_chunk(self, data: bytes, keeps_rows: bool = True) -> None:
+        """Adds the rows of a snapshot chunk, which must follow all rows that are there.
+
+        ValueError otherwise, and then some may have been added. Without `keeps_rows` the core may keep only hashes:
+        after that, nothing but further chunks and `root` is meaningful.
+        """
+        with self._owned() as tables:
+            malformed = ValueError("a chunk of a snapshot is malformed")
+            chunk = as_bytes(data, "data")
+            try:
+                number, rows = decode_value(chunk)
+            except (ValueError, TypeError):
+                raise malformed from None
+            width = tables.widths[number] if type(number) is int and number < TABLES else 0
+            row_shape = ("record", ("bytes", width, width), ("bytes", 0, VALUE_SIZE_MAX))
+            if not width or not has_shape(rows, ("list", 1, len(chunk), False, row_shape)):
+                raise malformed
+            last = tables.last_key(number)
+            for key, value in rows:
+                if key <= last or any(tables.counts[number + 1 :]):
+                    raise ValueError("the rows of a snapshot are not in order")
+                tables.put(number, key, value)
+                last = key
 
     def delete(self, table: int, key: bytes) -> bool:
         """Deletes a row; False if there is none."""

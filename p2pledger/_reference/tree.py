@@ -8,6 +8,7 @@ somebody asks and kept in the node.
 """
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import TypeAlias
 
 from p2pledger._reference.arguments import as_bytes, as_index, as_width, flatten_proof
@@ -233,16 +234,17 @@ class Tables:
                 waiting.append(node)
         return waiting
 
+    def rows(self, table: int, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
+        for node in reversed(self.rest(table, prefix, after)):
+            yield from ((leaf.key, leaf.value) for leaf in _leaves(node))
+
     def scan(self, table: int, prefix: bytes, after: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
-        waiting = self.rest(table, prefix, after)
-        rows: list[tuple[bytes, bytes]] = []
-        while waiting and len(rows) < limit:
-            node = waiting.pop()
-            while isinstance(node, _Fork):
-                waiting.append(node.right)
-                node = node.left
-            rows.append((node.key, node.value))
-        return rows
+        return list(islice(self.rows(table, prefix, after), min(limit, self.counts[table])))
+
+    def last_key(self, table: int) -> bytes:
+        """The greatest key; empty if there is none."""
+        top = self.tops[table]
+        return b"" if top is None else _nearest_leaf(top, b"\xff" * self.widths[table]).key
 
     def table_root(self, table: int) -> bytes:
         top = self.tops[table]

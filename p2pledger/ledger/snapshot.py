@@ -14,9 +14,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from p2pledger import core
-from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 
 __all__ = ["CHUNK_BYTES", "MAX_CHUNK_BYTES", "Importer", "export_chunks", "import_chunks"]
@@ -25,64 +23,62 @@ CHUNK_BYTES: Final = 262_144
 """What a chunk holds unless somebody asks for another size."""
 MAX_CHUNK_BYTES: Final = 917_504
 """What an importer accepts: a chunk must fit one frame, with room for the message around it."""
-_OVERHEAD_BYTES: Final = 16
-"""More than the heads of a chunk and its list of rows take."""
 
 
 def export_chunks(version: core.Version, *, chunk_bytes: int = CHUNK_BYTES) -> Iterator[bytes]:
     """The stream of a version. A chunk stays within ``chunk_bytes`` unless a single row exceeds it."""
+    limit_bytes = min(max(chunk_bytes, 0), 2**32 - 1)
     for table in Table:
-        chunk: list[tuple[bytes, bytes]] = []
-        size_bytes = _OVERHEAD_BYTES
-        for key, row in rows(version, table):
-            row_bytes = len(key) + len(row) + _OVERHEAD_BYTES
-            if chunk and size_bytes + row_bytes > chunk_bytes:
-                yield encode((int(table), chunk))
-                chunk, size_bytes = [], _OVERHEAD_BYTES
-            chunk.append((key, row))
-            size_bytes += row_bytes
-        if chunk:
-            yield encode((int(table), chunk))
+        after = None
+        while (found := version.export_chunk(table, after, limit_bytes)) is not None:
+            chunk, after = found
+            yield chunk
+
+
+def _add(branch: core.Branch, data: bytes, *, keeps_rows: bool) -> None:
+    if len(data) > MAX_CHUNK_BYTES:
+        raise PeerFault(f"a chunk of {len(data)} bytes exceeds {MAX_CHUNK_BYTES}", code="too_large")
+    try:
+        branch.import_chunk(data, keeps_rows)
+    except ValueError as error:
+        raise PeerFault(str(error), code="malformed") from None
+
+
+def _require_root(branch: core.Branch, root: bytes) -> None:
+    if (found := branch.root()) != root:
+        branch.drop()
+        raise PeerFault(
+            "the snapshot does not lead to the state root",
+            why=f"it has {found.hex()} instead of {root.hex()}",
+            code="wrong_root",
+        )
+
+
+def verified_chunks(chunks: Iterable[bytes], *, root: bytes) -> Iterator[bytes]:
+    """Pass a stream on, and raise the PeerFault of ``import_chunks`` before it ends. It keeps hashes, and no rows."""
+    with core.empty_state(KEY_WIDTHS).branch() as branch:
+        for chunk in chunks:
+            _add(branch, chunk, keeps_rows=False)
+            yield chunk
+        _require_root(branch, root)
 
 
 class Importer:
     """Takes the chunks of a stream in order, then ``finish``. After an error it is of no further use."""
 
-    __slots__ = ("_branch", "_last")
+    __slots__ = ("_branch",)
 
     def __init__(self) -> None:
         self._branch = core.empty_state(KEY_WIDTHS).branch()
-        self._last: tuple[int, bytes] | None = None
 
     def add(self, data: bytes) -> None:
         """PeerFault ``malformed`` or ``too_large`` for a chunk that no export makes."""
-        fields = Fields(decode(data, limit_bytes=MAX_CHUNK_BYTES, what="chunk"), what="chunk", count=2)
-        table = fields.integer("table")
-        if table not in KEY_WIDTHS:
-            raise PeerFault(f"table {table} is unknown", code="malformed")
-        entries = fields.array("rows", most=MAX_CHUNK_BYTES)
-        if not entries:
-            raise PeerFault("a chunk without rows", code="malformed")
-        for item in entries:
-            entry = Fields(item, what="row", count=2)
-            key, row = entry.binary("key", KEY_WIDTHS[table]), entry.binary("row")
-            if self._last is not None and (table, key) <= self._last:
-                raise PeerFault("the rows of a snapshot are not in order", code="malformed")
-            self._branch.put(table, key, row)
-            self._last = table, key
+        _add(self._branch, data, keeps_rows=True)
 
     def finish(self, root: bytes) -> core.Version:
         """The imported version. PeerFault ``wrong_root`` unless ``root`` is its state root."""
-        version = self._branch.commit()
-        found = version.root()
-        if found != root:
-            version.release()
-            raise PeerFault(
-                "the snapshot does not lead to the state root",
-                why=f"it has {found.hex()} instead of {root.hex()}",
-                code="wrong_root",
-            )
-        return version
+        _require_root(self._branch, root)
+        return self._branch.commit()
 
 
 def import_chunks(chunks: Iterable[bytes], *, root: bytes) -> core.Version:

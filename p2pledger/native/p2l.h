@@ -11,8 +11,9 @@
 enum {
     P2L_OK = 0,
     P2L_NO_MEMORY = -1,
-    P2L_MALFORMED = -2,   /* the columns carry the code and the offset */
-    P2L_WRONG_TABLES = -3 /* the state lacks the tables that execution needs */
+    P2L_MALFORMED = -2,    /* the columns carry the code and the offset */
+    P2L_WRONG_TABLES = -3, /* the state lacks the tables that execution needs */
+    P2L_UNSORTED = -4      /* the rows of a snapshot do not ascend */
 };
 
 /* Why bytes from outside are refused; the names stand in p2l_refusal_name(). */
@@ -178,6 +179,11 @@ void p2l_state_hash(struct p2l_state *state);
 void p2l_state_root(const struct p2l_state *state, uint8_t root[32]);
 void p2l_state_table_root(const struct p2l_state *state, unsigned table, uint8_t root[32]);
 int p2l_state_differs(const struct p2l_state *one, const struct p2l_state *other, unsigned table);
+/* The rows whose keys have a prefix, and the bytes of their keys and values. */
+void p2l_state_size(const struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t *rows,
+                    uint64_t *bytes);
+/* Frees the rows of a table and keeps their hashes. Afterwards only puts of greater keys, and roots, are meaningful. */
+int p2l_state_hollow(struct p2l_state *state, unsigned table);
 struct p2l_proof {
     struct p2l_span leaf_key, leaf_value; /* data is NULL for an empty table */
     size_t path_count;
@@ -190,6 +196,8 @@ void p2l_state_prove(const struct p2l_state *state, unsigned table, const uint8_
 int p2l_state_verify(const uint8_t root[32], unsigned table, struct p2l_span key, struct p2l_span value,
                      const struct p2l_proof *proof);
 
+/* NULL for an empty table. */
+const uint8_t *p2l_state_last_key(const struct p2l_state *state, unsigned table);
 struct p2l_cursor {
     const struct p2l_node *waiting[P2L_DEPTH_MAX + 1];
     size_t depth;
@@ -201,6 +209,17 @@ int p2l_cursor_next(struct p2l_cursor *cursor, struct p2l_span *key, struct p2l_
  * not there. Both states need p2l_state_hash before; what they share is passed over whole. */
 int p2l_cursors_differ(struct p2l_cursor *before, struct p2l_cursor *after, struct p2l_span *key, struct p2l_span *was,
                        struct p2l_span *is);
+
+/* Chunks of snapshots (chunks.c). A chunk and each of its rows count P2L_CHUNK_OVERHEAD bytes beside keys and values. */
+enum { P2L_CHUNK_OVERHEAD = 16, P2L_VALUE_SIZE_MAX = 1 << 24 };
+/* The buffer that the chunk after a key (NULL: the first) needs: `limit` at most, unless its one row is larger. 0 if no
+ * row is left. Needs p2l_state_hash before. */
+size_t p2l_chunk_room(const struct p2l_state *state, unsigned table, const uint8_t *after, size_t limit);
+/* Writes that chunk somewhere into the buffer and returns it. `last` gets its last key. */
+struct p2l_span p2l_chunk_write(const struct p2l_state *state, unsigned table, const uint8_t *after, uint8_t *out,
+                                size_t room, struct p2l_span *last);
+/* Adds the rows of a chunk, which must follow all rows of the state. After an error some of them may be there. */
+int p2l_chunk_add(struct p2l_state *state, struct p2l_span chunk, int keeps_rows);
 
 /* For tests only: lets every allocation after the next `count` fail; a negative count ends it. */
 void p2l_allocations_fail_after(int64_t count);

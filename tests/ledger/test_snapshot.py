@@ -5,7 +5,7 @@ import random
 import pytest
 
 from p2pledger.ledger.queries import rows
-from p2pledger.ledger.snapshot import MAX_CHUNK_BYTES, Importer, export_chunks, import_chunks
+from p2pledger.ledger.snapshot import MAX_CHUNK_BYTES, Importer, export_chunks, import_chunks, verified_chunks
 from p2pledger.ledger.tables import KEY_WIDTHS, Holding, Table, holding_key
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import decode, encode
@@ -29,6 +29,7 @@ def test_a_state_survives_the_round_trip(chunk_bytes: int) -> None:
     chunks = list(export_chunks(version, chunk_bytes=chunk_bytes))
     copy = import_chunks(chunks, root=version.root())
     assert copy.root() == version.root()
+    assert list(verified_chunks(chunks, root=version.root())) == chunks
     for table in Table:
         assert list(rows(copy, table)) == list(rows(version, table))
 
@@ -84,8 +85,12 @@ def test_mutated_chunks_are_refused() -> None:
             chunk[dice.randrange(len(chunk))] ^= 1 << dice.randrange(8)
         if bytes(chunk) == chunks[at]:
             continue
-        with pytest.raises(PeerFault):
-            import_chunks([*chunks[:at], bytes(chunk), *chunks[at + 1 :]], root=version.root())
+        mutated = [*chunks[:at], bytes(chunk), *chunks[at + 1 :]]
+        with pytest.raises(PeerFault) as imported:
+            import_chunks(mutated, root=version.root())
+        with pytest.raises(PeerFault) as verified:
+            list(verified_chunks(mutated, root=version.root()))
+        assert str(verified.value) == str(imported.value)
 
 
 @pytest.mark.parametrize(

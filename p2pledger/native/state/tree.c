@@ -19,6 +19,8 @@
  * nodes above, and such a node is always reachable from one branch only. Writing a path touches what hangs beside it in
  * any case, to count references: so that is where the hashes of the neighbours cost nothing.
  *
+ * Sizes. A fork that has its hash also knows the rows below it and their bytes, so the size of any prefix costs one path.
+ *
  * Cache lines are what a large tree costs: nearly every node is far away. A fork fills exactly one, and a copy touches
  * three: the old fork, the new one, and the child that both have.
  *
@@ -36,14 +38,19 @@ struct p2l_node {
     _Atomic uint32_t references;
     uint16_t mark;
     uint8_t hashed;
-    uint8_t table; /* of a leaf */
+    uint8_t table; /* of a leaf; in a fork, bits 32 to 39 of below.bytes */
     uint8_t hash[32];
 };
 
 struct fork {
     struct p2l_node node;
     struct p2l_node *child[2];
-    struct p2l_node *waiting; /* in node_release */
+    union {
+        struct {
+            uint32_t rows, bytes; /* bytes of keys and values */
+        } below;
+        struct p2l_node *waiting; /* in node_release, when the fork is dead */
+    };
 };
 
 struct leaf {
@@ -87,6 +94,28 @@ static inline size_t leaf_width(const struct leaf *leaf)
 static inline size_t leaf_size(size_t width, size_t value_size)
 {
     return offsetof(struct leaf, bytes) + width + value_size;
+}
+
+/* Adds the rows and bytes of a leaf, or of a fork that has its hash. */
+static inline void size_add(const struct p2l_node *node, uint64_t *rows, uint64_t *bytes)
+{
+    if (is_leaf(node)) {
+        *rows += 1;
+        *bytes += leaf_width(as_leaf(node)) + as_leaf(node)->value_size;
+    } else {
+        *rows += as_fork(node)->below.rows;
+        *bytes += (uint64_t)node->table << 32 | as_fork(node)->below.bytes;
+    }
+}
+
+static inline void fork_measure(struct fork *fork)
+{
+    uint64_t rows = 0, bytes = 0;
+    size_add(fork->child[0], &rows, &bytes);
+    size_add(fork->child[1], &rows, &bytes);
+    fork->below.rows = (uint32_t)rows;
+    fork->below.bytes = (uint32_t)bytes;
+    fork->node.table = (uint8_t)(bytes >> 32);
 }
 
 static void node_free(struct p2l_store *store, struct p2l_node *node)
@@ -915,6 +944,7 @@ static void forks_hash(struct p2l_node *const *forks, size_t count)
             continue;
         pairs[some++] = (struct p2l_pair){fork->child[0]->hash, fork->child[1]->hash, fork->node.hash,
                                           0x030000u | fork->node.mark};
+        fork_measure(fork);
         fork->node.hashed = 1;
         if (some == SOME) {
             p2l_sha256_nodes(pairs, some, 3);
@@ -995,6 +1025,7 @@ static void gaps_fill_one_by_one(struct p2l_node *top)
                 continue;
             }
             fork_hash(node->mark, child[0]->hash, child[1]->hash, node->hash);
+            fork_measure(as_fork(node));
         }
         node->hashed = 1;
         depth--;
@@ -1048,6 +1079,42 @@ int p2l_state_differs(const struct p2l_state *one, const struct p2l_state *other
 void p2l_state_root(const struct p2l_state *state, uint8_t root[32])
 {
     memcpy(root, state->summit[1], 32);
+}
+
+void p2l_state_size(const struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t *rows,
+                    uint64_t *bytes)
+{
+    const struct p2l_node *subtree = prefix_subtree(state, table, prefix, size);
+    *rows = *bytes = 0;
+    if (subtree != NULL)
+        size_add(subtree, rows, bytes);
+}
+
+/* Each subtree left of the last key's path becomes one leaf with its hash and one of its keys. A greater key that is led
+ * there differs from all of its keys in the same bit, so it is inserted where it would have been. */
+int p2l_state_hollow(struct p2l_state *state, unsigned table)
+{
+    struct p2l_node **slot = &state->tops[table];
+    while (*slot != NULL && !is_leaf(*slot)) {
+        struct fork *fork = fork_own(state, slot);
+        struct p2l_node *left, *first, *stub;
+        if (fork == NULL)
+            return P2L_NO_MEMORY;
+        slot = &fork->child[1];
+        left = fork->child[0];
+        if (is_leaf(left) && as_leaf(left)->value_size == 0)
+            continue;
+        for (first = left; !is_leaf(first);)
+            first = as_fork(first)->child[0];
+        stub = leaf_new(state, table, as_leaf(first)->bytes, NULL, 0);
+        if (stub == NULL)
+            return P2L_NO_MEMORY;
+        memcpy(stub->hash, left->hash, 32);
+        stub->hashed = 1;
+        fork->child[0] = stub;
+        node_release(&state->store, left);
+    }
+    return P2L_OK;
 }
 
 /* Proofs -------------------------------------------------------------------------------------------------------- */
@@ -1123,6 +1190,14 @@ int p2l_state_verify(const uint8_t root[32], unsigned table, struct p2l_span key
 
 /* Scans --------------------------------------------------------------------------------------------------------- */
 
+const uint8_t *p2l_state_last_key(const struct p2l_state *state, unsigned table)
+{
+    const struct p2l_node *node = state->tops[table];
+    while (node != NULL && !is_leaf(node))
+        node = as_fork(node)->child[1];
+    return node == NULL ? NULL : as_leaf(node)->bytes;
+}
+
 void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, unsigned table,
                      const uint8_t *prefix, size_t prefix_size, const uint8_t *after)
 {
@@ -1158,8 +1233,10 @@ int p2l_cursor_next(struct p2l_cursor *cursor, struct p2l_span *key, struct p2l_
     if (cursor->depth == 0)
         return 0;
     node = cursor->waiting[--cursor->depth];
-    for (; !is_leaf(node); node = as_fork(node)->child[0])
+    for (; !is_leaf(node); node = as_fork(node)->child[0]) {
+        __builtin_prefetch(as_fork(node)->child[1]);
         cursor->waiting[cursor->depth++] = as_fork(node)->child[1];
+    }
     key->data = as_leaf(node)->bytes;
     key->size = leaf_width(as_leaf(node));
     value->data = key->data + key->size;
