@@ -199,7 +199,7 @@ class BatchPool:
     later: set[bytes] = field(default_factory=set)
     """Open batches with an operation that the first rules version does not know."""
     doubtful: set[bytes] = field(default_factory=set)
-    """Open batches that may have been ordered before the snapshot that this node started from. It proposes none."""
+    """Open batches that were ordered before, or may have been before this node's snapshot. It proposes none."""
 
     def lane_bytes(self, maker: bytes) -> int:
         """Bytes of this maker's batches that are held and not final."""
@@ -231,10 +231,10 @@ class BatchPool:
     def finalise(self, height: int, digests: tuple[bytes, ...]) -> list[HeldBatch]:
         """The batches of a block that is final and executed; they leave their lanes."""
         batches = [self._remove(digest) for digest in digests]
-        for batch in batches:
-            self.recent[batch.digest] = batch.data
-            self._recent_bytes += batch.size_bytes
-        self._recent_by_height.append((height, digests))
+        new = {batch.digest: batch.data for batch in batches if batch.digest not in self.recent}
+        self.recent |= new
+        self._recent_bytes += sum(map(len, new.values()))
+        self._recent_by_height.append((height, tuple(new)))
         while self._recent_by_height[0][0] + _RECENT_HEIGHTS < height or self._recent_bytes > _RECENT_BYTES:
             for digest in self._recent_by_height.popleft()[1]:
                 self._recent_bytes -= len(self.recent.pop(digest))

@@ -120,11 +120,19 @@ class Chain:
 
     def names(self, digest: bytes) -> bool:
         """Whether any block up here, on whatever branch, orders this batch."""
-        return any(digest in entry.digests for entry in self._entries.values() if entry is not self.root)
+        return any(digest in entry.digests for entry in self._above_root())
 
     def needs(self, digest: bytes) -> bool:
         """Whether an accepted block above the root orders this batch."""
-        return any(entry.accepted and digest in entry.digests for entry in self._entries.values())
+        return any(entry.accepted and digest in entry.digests for entry in self._above_root())
+
+    def executed_again(self, digests: frozenset[bytes]) -> set[bytes]:
+        """Those of these batches with which a block above the root is executed, or being executed."""
+        begun = (entry for entry in self._above_root() if entry.executing or entry.outcome is not None)
+        return {digest for entry in begun for digest in digests & entry.digests}
+
+    def _above_root(self) -> Iterator[Entry]:
+        return (entry for entry in self._entries.values() if entry is not self.root)
 
     def executed(self, entry: Entry, outcome: Outcome) -> None:
         """This entry, whose parent is executed, has been executed."""

@@ -385,7 +385,21 @@ class Intake:
         """
         if self._home.archive.batch(digest) is None and not self._retention.is_pruned(digest):
             return True
-        return wanted and digest not in self._chain.root.digests and self._chain.needs(digest)
+        return wanted and self._chain.needs(digest)
+
+    def hold_again(self, digest: bytes) -> bool:
+        """Hold a batch that a recent block has ordered, and that a quorum has accepted again. False if it is none.
+
+        No peer could supply it: a copy of a recent batch is ignored.
+        """
+        data = self.pool.recent.get(digest)
+        if data is not None:
+            self._hold_copy(data, core.scan_batch(data, self._network_id, limits_of(self._parameters)))
+        return data is not None
+
+    def _hold_copy(self, data: bytes, columns: core.Columns) -> None:
+        self._hold(HeldBatch(data, columns, self._out.now_ms, self._home.final_height))
+        self.pool.doubtful.add(columns.digest)
 
     def _doubt(self, batch: core.Columns) -> None:
         """A node knows no digests from before its snapshot. The state shows whether such a batch looks used."""
@@ -489,9 +503,11 @@ class Intake:
         self._moved_ms = self._out.now_ms
         self._stall_ms = _STALL_MS
         self._own_open -= entry.digests
-        at = 0
+        at, again = 0, self._chain.executed_again(entry.digests)
         for held in self.pool.finalise(block.height, block.digests):
             count = held.columns.count
+            if held.digest in again:
+                self._hold_copy(held.data, held.columns)
             if held.segments:
                 self._backlog.final(held.size_bytes, self._out.now_ms)
                 codes = outcome.codes[4 * at : 4 * (at + count)]

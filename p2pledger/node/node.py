@@ -499,7 +499,8 @@ class Node:
         if self.rules.stops_at(header.protocol_version, block.height):
             entry.executing = True
             return
-        missing = [digest for digest in block.digests if digest not in self.pool.open]
+        unheld = (digest for digest in block.digests if digest not in self.pool.open)
+        missing = [digest for digest in unheld if not self._intake.hold_again(digest)]
         if missing:
             # Who has accepted a block holds its batches; the proposer surely did.
             self._intake.want(missing, (header.proposer,))

@@ -190,9 +190,9 @@ class Proposals:
         missing, batches = [], []
         for digest in block.digests:
             held = self._pool.open.get(digest)
+            if digest in self._pool.recent:
+                return Verdict(block, "batch_already_ordered")
             if held is None:
-                if digest in self._pool.recent:
-                    return Verdict(block, "batch_already_ordered")
                 if digest not in self._absent:
                     # The disk is asked once: what gets there later comes through the pool.
                     if self._archive.batch(digest) is not None or self._retention.is_pruned(digest):

@@ -17,9 +17,11 @@ import trio
 from p2pledger import core
 from p2pledger.api.client import RequestFailed
 from p2pledger.cluster.proofs import fetch_holding_proof
+from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.finality import check_finality
 from p2pledger.ledger.holding_proof import check_holding
 from p2pledger.ledger.queries import holding_of
+from p2pledger.ledger.transition import execute_block
 from p2pledger.network.effects import (
     OBSERVER,
     Compute,
@@ -39,7 +41,7 @@ from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.server import ServerConfig, serve
-from p2pledger.server.anchor import final_block
+from p2pledger.server.anchor import final_block, scanned
 from p2pledger.server.archive import recovery_of
 from p2pledger.server.disk_usage import usage_of
 from p2pledger.server.journal import Journal
@@ -240,26 +242,33 @@ async def test_a_batch_from_before_the_oldest_block_is_not_proposed_and_stops_no
         old, node = Received(1, BatchMessage(batch).encode()), peer.node
         step(Started(), SessionOpened(1, Identity(node_key(VALIDATOR).public_key, OBSERVER, "")), old)
         assert digest not in node.pool.open.keys() - node.pool.doubtful
-        # A quorum orders it all the same.
-        below, held = node.final_block.header, holding_of(node.final_version, CASH, BANK)
-        header = replace(
-            below,
-            epoch=node.validators.epoch,
-            view=below.view + 9,
-            height=below.height + 1,
-            parent=below.id,
-            batches_root=core.merkle_root([digest]),
-            parent_state_root=node.final_outcome.state_root,
-            parent_receipts_root=node.final_outcome.receipts_root,
-        )
-        vote = header.epoch, header.view, VoteKind.FINALISE, header.id
-        signature = node_key(VALIDATOR).sign(vote_message(GENESIS.network_id, *vote))
-        signed = Certificate(
-            kind=vote[2], epoch=header.epoch, view=header.view, block=header.id, signatures=((0, signature),)
-        )
-        step(Received(1, Chain((Block(header, (digest,)).encode(),), signed.encode()).encode()), old)
-        assert (store.final_height, store.batch(digest)) == (header.height, batch)
-        assert holding_of(node.final_version, CASH, BANK) == held
+        # A quorum orders it all the same: once, then while it is recent, then twice before either block is final.
+        held = holding_of(node.final_version, CASH, BANK)
+        for count in (1, 1, 2):
+            header, outcome, blocks = node.final_block.header, node.final_outcome, []
+            for _ in range(count):
+                header = replace(
+                    header,
+                    epoch=node.validators.epoch,
+                    view=header.view + 9,
+                    height=header.height + 1,
+                    parent=header.id,
+                    batches_root=core.merkle_root([digest]),
+                    parent_state_root=outcome.state_root,
+                    parent_receipts_root=outcome.receipts_root,
+                )
+                blocks.append(Block(header, (digest,)))
+                columns = [scanned(GENESIS, digest, batch)]
+                outcome = execute_block(outcome.version, columns, header=header, spec=Chainspec.of(GENESIS))
+            vote = header.epoch, header.view, VoteKind.FINALISE, header.id
+            signature = node_key(VALIDATOR).sign(vote_message(GENESIS.network_id, *vote))
+            signed = Certificate(
+                kind=vote[2], epoch=header.epoch, view=header.view, block=header.id, signatures=((0, signature),)
+            )
+            step(Received(1, Chain(tuple(block.encode() for block in blocks), signed.encode()).encode()), old)
+            assert (store.final_height, store.batch(digest)) == (header.height, batch)
+            assert holding_of(node.final_version, CASH, BANK) == held
+            assert not node.pool.open
 
 
 @pytest.mark.slow
