@@ -124,7 +124,7 @@ def _readable(record: Record) -> Sequence[tuple[tuple[str, Any], bytes]]:
 
 def recovery_of(store: Store) -> Recovery:
     """What the store remembers, without a snapshot."""
-    recovered = store.load()
+    recovered = store.load(counts_votes=False)
     return Recovery(
         votes=tuple(vote.data for vote in recovered.votes),
         certificates=tuple(certificate.data for certificate in recovered.certificates),

@@ -219,12 +219,12 @@ class Connection:
             deleted += self.run(f"DELETE FROM {table.name} WHERE {table.columns[0]} IN ({marks})", some)
         return deleted
 
-    def walk(self, table: Table, chunk_rows: int) -> Iterator[list[tuple[Column, ...]]]:
-        """All rows of a table in chunks, each row led by its rowid, with nothing held between chunks.
+    def walk(self, table: Table, chunk_rows: int, after: int = -(2**63)) -> Iterator[list[tuple[Column, ...]]]:
+        """The rows of a table above a rowid in chunks, each row led by its rowid, with nothing held between chunks.
 
         DamagedStore where rowids do not ascend: on damaged pages a walk from rowid to rowid could go on for ever.
         """
-        last = -(2**63)
+        last = after
         while rows := self.rows(table.walk, (last, chunk_rows)):
             for row in rows:
                 if row[0] <= last:

@@ -34,10 +34,12 @@ from p2pledger.storage.tables import (
     META,
     OPEN_BATCHES,
     OPEN_BLOCKS,
+    PROVED_NAME,
     RECEIPTS,
     VOTES,
     Column,
     Table,
+    from_u64,
     repeated_name,
     to_u64,
     turn_name,
@@ -49,6 +51,8 @@ __all__ = ["GroupWriter"]
 _Row = tuple[Column, ...]
 _PROVISIONAL: Final = (int(VoteKind.NOTARISE), int(VoteKind.NULLIFY))
 """Kinds of certificates that are not needed once a later view is final."""
+_PROVED_EVERY: Final = 64
+"""Epochs between two updates of ``PROVED_NAME``."""
 
 
 def contradiction(vote: VoteRecord, before: bytes) -> AssertionError:
@@ -122,6 +126,8 @@ class GroupWriter:
 
     def write(self, records: Sequence[Record]) -> None:
         """The rows of a group. AssertionError where it contradicts a final block, or calls one final too early."""
+        if self.digests is not None:
+            self.digests.load_page()
         for record in records:
             match record:
                 case BatchRecord(digest, maker, sequence, data):
@@ -144,12 +150,22 @@ class GroupWriter:
                     self._receipts.append(RECEIPTS.seal(height, block_id, codes))
                 case TurnRecord(epoch, data):
                     self._chain.insert(META, [META.seal(turn_name(epoch), data)])
+                    if epoch % _PROVED_EVERY == 0:
+                        self._note_proved()
                 case ForgetRecord(batches, below_view):
                     self._flush()
                     self._forget(batches, below_view)
                 case _:
                     raise AssertionError(f"{type(record).__name__} is not a record of the chain")
         self._flush()
+
+    def _note_proved(self) -> None:
+        chain = self._chain
+        known = from_u64(chain.meta(PROVED_NAME) or b"") or 1
+        epoch = known
+        while epoch < known + 8 * _PROVED_EVERY and chain.meta(turn_name(epoch + 1)) is not None:
+            epoch += 1
+        chain.set_meta(PROVED_NAME, to_u64(epoch))
 
     def _flush(self) -> None:
         """Write what is gathered. Rows that are there already stay, and are not listed as open again."""

@@ -19,9 +19,9 @@ the new vote log remembers that:
 
 ``votes.db`` is created first, so that a crash between the two never looks like a lost vote log.
 
-What is checked at start: the record log, the tails of both write-ahead logs, the pages of both files, every vote, the
-newest final blocks with everything that belongs to them, and that final blocks form one chain without a gap. The rest
-is checked row by row when it is read, and all of it by ``verify``.
+What is checked at start does not grow with the chain: the record log, the tails of both write-ahead logs, the pages of
+files that are small, the newest votes, the newest final blocks with everything that belongs to them, and the links
+between some thousand more. The rest is checked row by row when it is read, and all of it by ``verify_directory``.
 """
 
 from __future__ import annotations
@@ -73,6 +73,7 @@ from p2pledger.storage.tables import (
     LOG_FILE,
     OPEN_BATCHES,
     OPEN_BLOCKS,
+    PROVED_NAME,
     RECEIPTS,
     VOTES,
     VOTES_FILE,
@@ -89,6 +90,12 @@ __all__ = ["Recovered", "Store", "StoredBlock", "newest_block_of", "verify_direc
 
 _NEWEST: Final = 16
 """Final blocks whose rows are read at start."""
+_LINKED: Final = 4_096
+"""Final blocks whose links are checked at start."""
+_NEWEST_VOTES: Final = 8_192
+"""Votes that are checked at start. A node acts only on those since its newest final block, which ``load`` checks."""
+_CHECKED_PAGES: Final = 8_192
+"""Largest file whose pages are checked at start (32 MiB)."""
 _CHUNK: Final = 64
 """Final blocks read at once when many are asked for, so that nobody else waits long."""
 
@@ -172,7 +179,7 @@ class Store:
         self.notes = notes
         self.knows_votes = may_vote
         """Whether the vote log was never lost. ``may_vote`` also needs a chain that reaches its pruned votes."""
-        self._proved_epoch = 1
+        self._proved_epoch = pruning.number_in(chain, PROVED_NAME) or 1
         self.first_height = pruning.number_in(chain, "base") or 1
         """The oldest final block that is kept."""
         self.anchor_height = pruning.number_in(chain, "anchor")
@@ -223,7 +230,8 @@ class Store:
 
             # The votes come first: the way out of a damaged chain.db relies on them.
             for connection in (votes, chain):
-                connection.check_pages()
+                if connection.rows("PRAGMA page_count")[0][0] <= _CHECKED_PAGES:
+                    connection.check_pages()
                 connection.empty_log()
             notes += recover_log(directory, chain, votes)
             may_vote = votes.meta("may_vote") == b"\x01"
@@ -301,9 +309,18 @@ class Store:
     # Checks at start
 
     def _check_votes_are_intact(self) -> None:
-        for rows in self._votes.walk(VOTES, 4096):
+        """The newest votes have their checksums, and the index by which ``load`` finds votes has all of them."""
+        [(last,)] = self._votes.rows("SELECT coalesce(max(rowid), 0) FROM votes")
+        after = last - _NEWEST_VOTES
+        for rows in self._votes.walk(VOTES, 4096, after):
             for row in rows:
                 VOTES.open(row[1:])
+        if self._votes.row(
+            "SELECT 1 FROM votes AS vote WHERE rowid > ? AND rowid IS NOT "
+            "(SELECT rowid FROM votes WHERE view = vote.view AND kind = vote.kind AND epoch = vote.epoch) LIMIT 1",
+            (after,),
+        ):
+            raise damage(VOTES_FILE, VOTES.name, f"{VOTES_FILE} is damaged", "a vote is missing in its index")
 
     def _check_finals(self) -> None:
         """One final block per height, no gap, each the child of the one below, and the newest ones whole."""
@@ -315,18 +332,21 @@ class Store:
         if lowest is None or base != begins:
             why = "it does not begin where it began when it was written"
             raise damage(CHAIN_FILE, FINALS.name, "the chain of final blocks is damaged", why)
+        [(newest,)] = self._chain.rows("SELECT max(height) FROM finals")
+        first = max(lowest[0], newest - _LINKED)
         broken = self._chain.row(
             "SELECT upper.height FROM finals AS upper LEFT JOIN finals AS lower ON lower.height = upper.height - 1 "
             "WHERE upper.height > ? AND (lower.block IS NULL OR lower.block <> upper.parent) "
             "ORDER BY upper.height LIMIT 1",
-            (lowest[0],),
+            (first,),
         )
         if broken is not None:
             why = "its parent is not the final block below it"
             raise damage(CHAIN_FILE, FINALS.name, f"final block at height {broken[0]} is damaged", why)
         absent = self._chain.row(
             "SELECT finals.height FROM finals LEFT JOIN blocks ON blocks.id = finals.block "
-            "WHERE blocks.id IS NULL ORDER BY finals.height LIMIT 1"
+            "WHERE finals.height >= ? AND blocks.id IS NULL ORDER BY finals.height LIMIT 1",
+            (first,),
         )
         if absent is not None:
             why = "there is no such row"
@@ -422,7 +442,7 @@ class Store:
     def is_below_pruned_votes(self) -> bool:
         """Whether ``chain.db`` was set back to views in which this node no longer knows what it voted."""
         floor = pruning.number_in(self._votes, "floor")
-        return bool(floor) and self.load().view < floor
+        return bool(floor) and self.load(counts_votes=False).view < floor
 
     def is_pruned(self, digest: bytes) -> bool:
         """Whether a block that was deleted here has ordered this batch."""
@@ -477,8 +497,11 @@ class Store:
         )
         return None if row is None else _certificate(row)
 
-    def load(self) -> Recovered:
-        """What a node needs to go on. DamagedStore names the row that cannot be read."""
+    def load(self, *, counts_votes: bool = True) -> Recovered:
+        """What a node needs to go on. DamagedStore names the row that cannot be read.
+
+        Counting reads the whole vote log; without ``counts_votes``, ``vote_count`` is 0.
+        """
         with self._one_moment() as chain:
             height, block_id, view = 0, b"", 0
             newest = chain.row(FINALS.select + "ORDER BY height DESC LIMIT 1")
@@ -506,11 +529,14 @@ class Store:
                     raise damage(CHAIN_FILE, BATCHES.name, what, "there is no such row")
                 batches.append(_batch(found))
         # The newest promise of a producer sums up all before it, and binds also where others have gone on since.
+        # A producer's log holds only promises. The inner limit keeps the search out of a long log that holds none.
         promises = self._votes.rows(
-            VOTES.select + "WHERE kind = ? AND view < ? ORDER BY view DESC LIMIT 1", (SEAL_KIND, to_u64(view))
+            f"SELECT * FROM ({VOTES.select} WHERE view < ? ORDER BY view DESC LIMIT {_NEWEST_VOTES}) "
+            "WHERE kind = ? ORDER BY view DESC LIMIT 1",
+            (to_u64(view), SEAL_KIND),
         )
         votes = promises + self._votes.rows(VOTES.select + "WHERE view >= ? ORDER BY view, kind", (to_u64(view),))
-        [vote_count] = self._votes.row("SELECT count(*) FROM votes") or (0,)
+        vote_count = self._votes.rows("SELECT count(*) FROM votes")[0][0] if counts_votes else 0
         certificates = {
             (certificate.epoch, certificate.view, certificate.kind, certificate.block): certificate
             for certificate in map(_certificate, kept)
