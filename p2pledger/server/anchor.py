@@ -12,15 +12,16 @@ from itertools import chain, pairwise
 
 from p2pledger import core
 from p2pledger.ledger.finality import Turn
-from p2pledger.ledger.snapshot import import_chunks
+from p2pledger.ledger.snapshot import import_chunks, verified_chunks
 from p2pledger.ledger.validator_chain import ValidatorChain
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.records import CertificateRecord
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.server.pacing import paced
 from p2pledger.storage.errors import DamagedStore
-from p2pledger.storage.snapshots import Snapshots
+from p2pledger.storage.snapshots import Snapshot, Snapshots
 from p2pledger.storage.store import Store
 
 __all__ = [
@@ -95,18 +96,35 @@ def headers_to_certificate(store: Store, height: int) -> tuple[tuple[bytes, ...]
     raise PeerFault(f"no finalisation from height {height} on is stored", code="no_certificate")
 
 
-def proved_state(store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None) -> core.Version:
-    """The state in the snapshot of a height, read from the disk. ``validators`` is None where nobody certifies."""
+def _named_snapshot(
+    store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None, pause: Callable[[], None]
+) -> Snapshot:
+    """The snapshot of a height, if it is whole and claims the root that the proved header above it names."""
     above = final_block(store, height + 1).header
     if validators is not None:
         headers, certificate = headers_to_certificate(store, height + 1)
-        for turn in stored_turns(store, validators.epoch + 1, certificate.epoch):
+        for turn in paced(stored_turns(store, validators.epoch + 1, certificate.epoch), pause):
             validators.add(turn)
         validators.check(headers, certificate.data)
     try:
-        snapshot = snapshots.check(snapshots.path_of(height))
+        snapshot = snapshots.check(snapshots.path_of(height), pause)
     except DamagedStore as error:  # Its advice to delete the file is for archives.
         raise PeerFault(error.what, why=error.why, code="bad_snapshot") from None
     if (snapshot.block_id, snapshot.state_root) != (above.parent, above.parent_state_root):
         raise PeerFault(f"snapshot {height} is not the state that block {above.height} names", code="wrong_root")
-    return import_chunks(snapshot.rows(), root=above.parent_state_root)
+    return snapshot
+
+
+def proved_state(store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None) -> core.Version:
+    """The state in the snapshot of a height, read from the disk. ``validators`` is None where nobody certifies."""
+    snapshot = _named_snapshot(store, snapshots, height, validators, lambda: None)
+    return import_chunks(snapshot.rows(), root=snapshot.state_root)
+
+
+def prove_snapshot(
+    store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None, pause: Callable[[], None]
+) -> None:
+    """The same proof without the memory for a state. ``pause`` is called between small steps."""
+    snapshot = _named_snapshot(store, snapshots, height, validators, pause)
+    for _ in verified_chunks(snapshot.rows(), root=snapshot.state_root):
+        pause()

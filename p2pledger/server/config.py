@@ -80,6 +80,13 @@ _OPTIONAL: Final = (*_STORAGE, "address", "region", "read_only", "metrics", *_CE
 _LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 
 
+class _Unset(int):
+    """A released default that is told apart from the same number given by the operator."""
+
+
+UNSET: Final = _Unset(1_024)
+
+
 @dataclass(frozen=True, slots=True)
 class PeerAddress:
     """Where another node listens. ``key`` is its node key in hexadecimal."""
@@ -102,7 +109,7 @@ class ServerConfig:
     peers: tuple[PeerAddress, ...] = ()
     """Where other nodes listen: each has a key, a host and a port."""
     snapshot_every: int = 2_000
-    """Heights between snapshots of the state."""
+    """Heights between snapshots of the state. Those of a large state are further apart."""
     log_level: str = "info"
     """What node.log holds: debug, info, warning or error."""
     network: str = ""
@@ -120,8 +127,8 @@ class ServerConfig:
     """Where the index listens; 0 takes a free port at every start."""
     from_snapshot: bool = False
     """Whether a node without blocks starts from a peer's snapshot, and not from the genesis."""
-    max_snapshot_mib: int = 1_024
-    """The largest snapshot that the node fetches."""
+    max_snapshot_mib: int = UNSET
+    """If set, the largest snapshot that the node fetches. If left out, only memory and disk limit the size."""
     keep_blocks: int = 0
     """The node keeps at least so many of the newest blocks and prunes older ones; 0 keeps all (an archive)."""
     address: str = ""
@@ -187,6 +194,11 @@ class ServerConfig:
         return self
 
     @property
+    def limits_snapshots(self) -> bool:
+        """Whether ``max_snapshot_mib`` was set."""
+        return not isinstance(self.max_snapshot_mib, _Unset)
+
+    @property
     def peer_addresses(self) -> dict[bytes, tuple[str, int]]:
         """By node key."""
         return {bytes.fromhex(peer.key): (peer.host, peer.port) for peer in self.peers}
@@ -220,6 +232,8 @@ def write_config(config: ServerConfig) -> None:
         values["seeds"] = [list(seed) for seed in config.seeds]
     defaults = ServerConfig(config.directory, "")
     values |= {name: getattr(config, name) for name in _OPTIONAL if getattr(config, name) != getattr(defaults, name)}
+    if config.limits_snapshots:
+        values["max_snapshot_mib"] = config.max_snapshot_mib
     path, data = config.directory / CONFIG_FILE, (json.dumps(values, indent=2) + "\n").encode()
     if not path.exists() or path.read_bytes() != data:  # A write waits for the disk twice.
         write_durably(path, data)
@@ -249,7 +263,7 @@ def load_config(directory: Path) -> ServerConfig:
         "index": bool,
         "index_port": int,
     }
-    kinds |= {name: type(getattr(defaults, name)) for name in _OPTIONAL}
+    kinds |= {name: type(getattr(defaults, name)) for name in _OPTIONAL} | {"max_snapshot_mib": int}
     if unknown := values.keys() - kinds.keys():
         raise BadConfiguration(f"setting {sorted(unknown)[0]!r} is unknown", where=str(path))
     for key, value in values.items():

@@ -25,7 +25,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import TurnRecord
 from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
-from p2pledger.server.anchor import check_blocks, final_block, proved_state, scanned
+from p2pledger.server.anchor import check_blocks, final_block, prove_snapshot, scanned
 from p2pledger.server.config import (
     INDEX_FOLDER,
     SNAPSHOTS_FOLDER,
@@ -35,6 +35,7 @@ from p2pledger.server.config import (
     load_keypair,
 )
 from p2pledger.server.journal import Journal
+from p2pledger.server.pacing import Pacer
 from p2pledger.storage.database import translated
 from p2pledger.storage.errors import DamagedStore, StorageFailed
 from p2pledger.storage.holds import lowest_hold
@@ -62,6 +63,8 @@ class Pruner:
         self._pause = pause
         self._validators = ValidatorChain(genesis) if genesis.engine == "simplex" else None
         self._has_rebuilt = False
+        self.is_paced = False
+        """Whether a node runs beside it, so that the proof of a snapshot takes its time."""
 
     def prune(self) -> int:
         """Delete what ``keep_blocks``, the snapshots and the holds allow, and return the number of deleted blocks.
@@ -84,7 +87,8 @@ class Pruner:
             raise hold.waiting()
         try:
             self.rebuild_turns()
-            proved_state(store, self._snapshots, anchor, self._validators)
+            pause = Pacer(self._pause) if self.is_paced else self._pause
+            prove_snapshot(store, self._snapshots, anchor, self._validators, pause)
             check_blocks(self._genesis, store, anchor, final, self._pause)
         except (PeerFault, DamagedStore) as error:
             raise P2PLedgerError(

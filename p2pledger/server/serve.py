@@ -6,6 +6,7 @@ how it ended. ``_opened`` has the start and the end of all but the sockets, and 
 
 from __future__ import annotations
 
+import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, replace
@@ -22,6 +23,7 @@ from p2pledger.network.peer import INLINE_US, Peer
 from p2pledger.network.transport import Sessions
 from p2pledger.network.transport.opening import LogLine
 from p2pledger.network.transport.poller import Poller
+from p2pledger.node.archive import Recovery
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -53,7 +55,7 @@ from p2pledger.server.rules_file import watch_rules_file
 from p2pledger.server.running import MakePeer, PeerFace, RunningServer, Stats
 from p2pledger.server.safety_stop import record_stop, require_no_stop
 from p2pledger.server.shaper import Shaper
-from p2pledger.server.snapshots import SnapshotWriter, with_snapshot
+from p2pledger.server.snapshots import Schedule, SnapshotWriter, with_snapshot
 from p2pledger.server.timings import TimingsWriter
 from p2pledger.server.tracing import TRACE_FILE, Tracer, clock_us
 from p2pledger.server.validator_queries import with_contacts
@@ -242,6 +244,9 @@ class _Node:
                 nursery.start_soon(self._rebuild_turns_when_wanted)
                 if self.store.knows_votes and not self.config.read_only:
                     nursery.start_soon(self._note_votes)
+                if self.config.keep_blocks and self.store.anchor_height:
+                    self.snapshots.is_writing = True
+                    nursery.start_soon(self._prune_after_start)
                 sessions.set_peers(self.config.peer_addresses)
                 nursery.start_soon(
                     watch_rules_file, self.config.directory, genesis.network_id, rules_read, journal.write
@@ -292,6 +297,10 @@ class _Node:
         if self.config.keep_blocks:
             await in_background(self.pruner.prune, self.store, self.journal)
 
+    async def _prune_after_start(self) -> None:
+        await self._prune()
+        self.snapshots.is_writing = False
+
     async def _rebuild_turns_when_wanted(self) -> None:
         while True:
             await self.archive.turns_wanted.wait()
@@ -341,8 +350,10 @@ async def _opened(
 
             await StateSync(config, genesis, keypair, store, snapshots, journal).run()
         if config.keep_blocks:
-            await in_background(pruner.prune, store, journal)
+            if not store.anchor_height:  # Later starts do not wait for it.
+                await in_background(pruner.prune, store, journal)
             await in_background(store.allow_shrinking, store, journal)
+        pruner.is_paced = True
         if store.is_below_pruned_votes():
             sentence = (
                 "chain.db is older than the pruned vote log: this node observes. Restart it once it has caught up"
@@ -350,8 +361,7 @@ async def _opened(
             journal.write("warning", "store_note", (("sentence", sentence),))
         addresses = None if config.seeds is None else Addresses(config, journal, bans=genesis.profile == "public")
 
-        def recover() -> PeerFace:
-            recovery = with_snapshot(store, snapshots, recovery_of(store), journal)
+        def recover(recovery: Recovery) -> PeerFace:
             if config.read_only:
                 recovery = replace(recovery, may_vote=False)
             if make_peer is not None:
@@ -368,10 +378,14 @@ async def _opened(
                 discovery=None if addresses is None else addresses.discovery,
             )
 
-        peer = await trio.to_thread.run_sync(recover)
+        # No name may keep the snapshot's state alive: it would stay in memory beside all later ones.
+        held = [await trio.to_thread.run_sync(lambda: with_snapshot(store, snapshots, recovery_of(store), journal))]
+        schedule = Schedule(since_s=time.process_time())  # The replay counts as work since the last snapshot.
+        peer = await trio.to_thread.run_sync(lambda: recover(held.pop()))
         await trio.to_thread.run_sync(store.start_log)
         _go_on_from_ledger(clock, archive, peer.final_height, journal)
         writer = SnapshotWriter.after_newest(snapshots, config.snapshot_every, peer.final_height, journal)
+        writer.schedule = schedule
         tracer = _tracer(config, keypair) if config.trace else None
         try:
             yield _Node(

@@ -1,17 +1,28 @@
-"""Snapshots of the newest final state: written now and then, and read at the start instead of executing everything."""
+"""Snapshots of the newest final state: written now and then, and read at the start instead of executing everything.
+
+A snapshot costs in proportion to the state, and saves a restart the work since the last one. The processor time of the
+node bounds that work, whatever the blocks held. So a snapshot is due after ``every`` heights or 30 s of processor time,
+but that of a large state only when the node has also used 20 times what the last one cost. Snapshots then take 5 % of
+its work at most, and a restart replays in proportion to the state. A random stretch keeps validators apart.
+"""
 
 from __future__ import annotations
 
+import random
+import time
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final, Self
 
 import trio
 
+from p2pledger import core
 from p2pledger.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.ledger.tables import Table
 from p2pledger.node.archive import Recovery
 from p2pledger.primitives.errors import NodeStopped, PeerFault
 from p2pledger.server.journal import Journal
+from p2pledger.server.pacing import Pacer, paced
 from p2pledger.server.running import PeerFace
 from p2pledger.storage.errors import SnapshotFailed
 from p2pledger.storage.snapshots import Snapshots
@@ -21,17 +32,48 @@ __all__ = ["SnapshotWriter", "with_snapshot"]
 
 _IMPORTED_STATES: Final = 3
 """Most snapshots that are tried before everything is executed again."""
+_MAX_WORK_S: Final = 30.0
+_WORK_PER_COST: Final = 20
+_MAX_STRETCH: Final = 1.5
+_SMALL_BYTES: Final = 4 * 1_048_576
+"""Keys and values of a state whose snapshots are too cheap to space out."""
+
+
+@dataclass(slots=True)
+class Schedule:
+    """When the next snapshot is due. ``cpu_s`` is the processor time of the node."""
+
+    cpu_s: Callable[[], float] = time.process_time
+    since_s: float = 0.0
+    """``cpu_s`` when the work began that a restart would repeat."""
+    min_work_s: float = 0.0
+    stretch: float = 1.0
+
+    def is_due(self, heights: int, every: int) -> bool:
+        """``heights`` have become final since the last snapshot."""
+        if heights <= 0:
+            return False
+        work_s = (self.cpu_s() - self.since_s) / self.stretch
+        return work_s >= self.min_work_s and (heights >= every * self.stretch or work_s >= _MAX_WORK_S)
+
+    def written(self, state_bytes: int, cost_s: float) -> None:
+        """A snapshot has ended, or failed, after ``cost_s`` of processor time."""
+        is_small = state_bytes <= _SMALL_BYTES
+        self.since_s += cost_s
+        self.min_work_s = 0.0 if is_small else _WORK_PER_COST * cost_s
+        self.stretch = 1.0 if is_small else random.uniform(1.0, _MAX_STRETCH)
 
 
 @dataclass(slots=True)
 class SnapshotWriter:
-    """Every so many final heights the newest final state goes to disk, in a thread, one at a time."""
+    """Writes the newest final state to disk when that is due, in a thread, one at a time."""
 
     snapshots: Snapshots
     every: int
     last_height: int
     journal: Journal
     is_writing: bool = False
+    schedule: Schedule = field(default_factory=lambda: Schedule(since_s=time.process_time()))
 
     @classmethod
     def after_newest(cls, snapshots: Snapshots, every: int, final_height: int, journal: Journal) -> Self:
@@ -40,7 +82,7 @@ class SnapshotWriter:
         return cls(snapshots, every, min(newest, final_height), journal)
 
     def is_due(self, peer: PeerFace) -> bool:
-        return not self.is_writing and peer.final_height - self.last_height >= self.every
+        return not self.is_writing and self.schedule.is_due(peer.final_height - self.last_height, self.every)
 
     async def write(
         self,
@@ -52,22 +94,33 @@ class SnapshotWriter:
         if self.is_writing:
             return
         self.is_writing = True
-        height, version, block_id = peer.final_height, peer.final_version, peer.status().final_block
+        # The thread takes the only reference: dropping an old version frees all that has changed since.
+        height, held, block_id = peer.final_height, [peer.final_version], peer.status().final_block
+        self.schedule.since_s = self.schedule.cpu_s()
         if stored is not None:
             await stored(height)
         began_s = trio.current_time()
         try:
-            await trio.to_thread.run_sync(
-                lambda: self.snapshots.write(height, block_id, version.root(), export_chunks(version))
-            )
-            took_ms = round(1_000 * (trio.current_time() - began_s))
-            self.journal.write("info", "snapshot", (("height", height), ("took_ms", took_ms)))
+            cost_s = await trio.to_thread.run_sync(lambda: self._export(height, block_id, held.pop()))
+            took_ms, cpu_ms = round(1_000 * (trio.current_time() - began_s)), round(1_000 * cost_s)
+            self.journal.write("info", "snapshot", (("height", height), ("took_ms", took_ms), ("cpu_ms", cpu_ms)))
         except SnapshotFailed as error:  # Nothing is lost: the next start replays more.
             self.journal.write("error", error.code, (("sentence", str(error)),))
         self.last_height = height
         if afterwards is not None:
             await afterwards()
         self.is_writing = False
+
+    def _export(self, height: int, block_id: bytes, version: core.Version) -> float:
+        """Return the processor time that it took. A node that stops abandons a large snapshot."""
+        began_s = time.thread_time()
+        try:
+            chunks = paced(export_chunks(version), Pacer(trio.from_thread.check_cancelled))
+            self.snapshots.write(height, block_id, version.root(), chunks)
+        finally:
+            cost_s = time.thread_time() - began_s
+            self.schedule.written(sum(version.size(table)[1] for table in Table), cost_s)
+        return cost_s
 
 
 def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journal: Journal) -> Recovery:

@@ -3,7 +3,8 @@
 1. It asks all peers what they offer, and tries the newest snapshot first.
 2. The turns prove the validators of each epoch; their certificate proves the header above the snapshot.
 3. That header names the snapshot's block, its receipts and its state root. All three are fetched and compared.
-4. The snapshot goes to the disk, and then one transaction makes its block the first of the store.
+4. The snapshot streams to the disk. Its root is computed on the way without keeping rows, so a lie costs no memory.
+5. If the root is right, one transaction makes the snapshot's block the first of the store.
 
 A crash before that transaction leaves an empty store, and the next start begins again. A peer that lies is named and
 not asked again. If no snapshot can be had, the log says why for each peer, and the node fetches blocks instead.
@@ -12,7 +13,7 @@ not asked again. If no snapshot can be had, the log says why for each peer, and 
 from __future__ import annotations
 
 import shutil
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from statistics import median_low
 from typing import Final
@@ -22,7 +23,7 @@ import trio
 from p2pledger import core
 from p2pledger.api.client import Client, Place, TimedOut
 from p2pledger.ledger.finality import Turn
-from p2pledger.ledger.snapshot import Importer, export_chunks
+from p2pledger.ledger.snapshot import verified_chunks
 from p2pledger.ledger.validator_chain import ValidatorChain
 from p2pledger.light.fetch import ANSWER_S, fetch_finality, in_time
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -34,6 +35,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.server.anchor import check_receipts, scanned
 from p2pledger.server.config import ServerConfig
 from p2pledger.server.journal import Journal
+from p2pledger.server.resources import memory
 from p2pledger.storage.errors import SnapshotFailed
 from p2pledger.storage.snapshots import Snapshots
 from p2pledger.storage.store import Store
@@ -45,6 +47,8 @@ _PATIENCE_S: Final = 12.0
 _PAUSE_S: Final = 1.0
 _TELL_EVERY_S: Final = 10.0
 _LEAST_BYTES_PER_S: Final = 65_536
+_FRAME_BYTES: Final = 12
+"""What a chunk takes in the file beside its bytes: its length and its checksum."""
 _MIB: Final = 1_048_576
 _NOT_ADMITTED: Final = "stranger"
 _PASSING: Final = ("cannot_connect", "connection_lost", "unknown_snapshot", "pruned", "no_turns", _NOT_ADMITTED)
@@ -191,23 +195,29 @@ class StateSync:
 
     def _check_size(self, size_bytes: int) -> None:
         what = f"its snapshot has {size_bytes / _MIB:,.1f} MiB"
-        if size_bytes > self._config.max_snapshot_mib * _MIB:
+        if self._config.limits_snapshots and size_bytes > self._config.max_snapshot_mib * _MIB:
             raise P2PLedgerError(f"{what}, and max_snapshot_mib is {self._config.max_snapshot_mib}", code="too_large")
-        if size_bytes > shutil.disk_usage(self._config.directory).free:
-            raise P2PLedgerError(f"{what}, which is more than the free disk space here", code="too_large")
+        if size_bytes > memory().limit_bytes:
+            raise P2PLedgerError(f"{what}, which is more than the memory here", code="too_large")
+        if 2 * size_bytes > shutil.disk_usage(self._config.directory).free:  # The node's next snapshot needs as much.
+            raise P2PLedgerError(f"{what}, which is more than half of the free disk space here", code="too_large")
 
     async def _install(self, client: Client, chain: ValidatorChain, height: int, size_bytes: int) -> None:
         if not 0 < height < 2**62:
             raise PeerFault(f"it offers a snapshot of height {height}", code="malformed")
         above = (await fetch_finality(client, chain, height + 1, self._turns.append)).header
         records = await self._block_below(client, above)
-        importer = await self._download(client, height, size_bytes)
         records += [TurnRecord(epoch, turn.encode()) for epoch, turn in enumerate(self._turns, 2)]
 
         def write() -> None:
-            state = importer.finish(above.parent_state_root)
+            root, anchor = above.parent_state_root, self._snapshots.anchor_height
+            chunks = verified_chunks(self._download(client, height, size_bytes), root=root)
             self._snapshots.anchor_height = height
-            self._snapshots.write(height, above.parent, above.parent_state_root, export_chunks(state))
+            try:
+                self._snapshots.write(height, above.parent, root, chunks)
+            except BaseException:
+                self._snapshots.anchor_height = anchor
+                raise
             self._store.begin_at(height, records)
 
         await trio.to_thread.run_sync(write)
@@ -234,14 +244,24 @@ class StateSync:
             ReceiptsRecord(block.height, block.id, answer.codes),
         ]
 
-    async def _download(self, client: Client, height: int, size_bytes: int) -> Importer:
-        importer, cursor, got_bytes, begun_s = Importer(), 0, 0, trio.current_time()
-        while (answer := await in_time(client.snapshot_chunk(height, cursor))).chunk:
-            cursor, got_bytes = answer.cursor, got_bytes + len(answer.chunk)
+    def _download(self, client: Client, height: int, size_bytes: int) -> Iterator[bytes]:
+        """The peer's chunks, for a thread. Only the time spent waiting for the peer counts against it."""
+        cursor, got_bytes, waited_s = 0, 0, 0.0
+
+        async def fetch() -> bytes:
+            nonlocal cursor, got_bytes, waited_s
+            asked_s = trio.current_time()
+            answer = await in_time(client.snapshot_chunk(height, cursor))
+            if not answer.chunk:
+                return b""
+            waited_s += trio.current_time() - asked_s
+            cursor, got_bytes = answer.cursor, got_bytes + len(answer.chunk) + _FRAME_BYTES
             if got_bytes > size_bytes:
                 raise PeerFault(f"its snapshot is longer than the {size_bytes} bytes it offered", code="too_large")
-            if trio.current_time() > begun_s + 2 * ANSWER_S + got_bytes / _LEAST_BYTES_PER_S:
+            if waited_s > 2 * ANSWER_S + got_bytes / _LEAST_BYTES_PER_S:
                 raise TimedOut(f"it sends less than {_LEAST_BYTES_PER_S // 1_024} KiB a second")
-            importer.add(answer.chunk)
             self._tell_at_times("state_sync_progress", ("height", height), ("bytes", got_bytes), ("of", size_bytes))
-        return importer
+            return answer.chunk
+
+        while chunk := trio.from_thread.run(fetch):
+            yield chunk

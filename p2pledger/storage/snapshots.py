@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import os
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
@@ -40,6 +40,8 @@ _CHUNKS_AT: Final = _FORMAT.size + _HEADER.size + 2 * _CHECKSUM_BYTES
 _CHUNK: Final = struct.Struct(">I8s")
 _LENGTH: Final = struct.Struct(">I")
 _COUNT: Final = struct.Struct(">Q")
+_SYNC_BYTES: Final = 2 * 1024 * 1024
+"""A file is synced in pieces of this size: a vote's sync would wait behind one large write-back."""
 _SUFFIX: Final = ".snapshot"
 _UNFINISHED: Final = ".unfinished"
 
@@ -73,19 +75,22 @@ def _name(height: int) -> str:
     return f"{height:020d}"
 
 
-def _chunks(file: IO[bytes], path: Path) -> Iterator[bytes]:
-    """The checked chunks that follow a header, and the check of the end."""
+def _chunks(file: IO[bytes], path: Path, saw: Callable[[bytes], None] = lambda data: None) -> Iterator[bytes]:
+    """The checked chunks that follow a header, and the check of the end. ``saw`` gets all bytes that are read."""
     count = 0
     while length := _LENGTH.unpack(prefix := _read(file, _LENGTH.size, path))[0]:
         if length > MAX_CHUNK_BYTES:
             raise _damaged(path, f"chunk {count} claims {length} bytes")
-        _, expected = _CHUNK.unpack(prefix + _read(file, _CHUNK.size - _LENGTH.size, path))
+        expected = _read(file, _CHECKSUM_BYTES, path)
         data = _read(file, length, path)
         if _checksum(data) != expected:
             raise _damaged(path, f"the checksum of chunk {count} does not match")
+        saw(prefix + expected)
+        saw(data)
         yield data
         count += 1
     [expected_count] = _COUNT.unpack(_read(file, _COUNT.size, path))
+    saw(prefix + _COUNT.pack(expected_count))
     if count != expected_count:
         raise _damaged(path, f"it has {count} chunks instead of {expected_count}")
 
@@ -200,7 +205,7 @@ class Snapshots:
             _HEADER.pack(self._network_id, height, block_id, state_root),
         ):
             parts += (head, _checksum(head))
-        count = 0
+        count = synced_bytes = 0
         for row in rows:
             assert 0 < len(row) <= MAX_CHUNK_BYTES, f"a chunk of {len(row)} bytes"
             parts += (_CHUNK.pack(len(row), _checksum(row)), row)
@@ -209,6 +214,10 @@ class Snapshots:
                 digest.update(part)
                 file.write(part)
             parts = []
+            if file.tell() - synced_bytes >= _SYNC_BYTES:
+                file.flush()
+                os.fsync(file.fileno())
+                synced_bytes = file.tell()
         parts += (_LENGTH.pack(0), _COUNT.pack(count))
         for part in parts:
             digest.update(part)
@@ -231,7 +240,7 @@ class Snapshots:
                 notes.append(f"Snapshot {path.name} is damaged ({error.why}) and is passed over")
         return None, tuple(notes)
 
-    def check(self, path: Path) -> Snapshot:
+    def check(self, path: Path, pause: Callable[[], None] = lambda: None) -> Snapshot:
         """Read a snapshot to its end. DamagedStore, UnknownFormat or WrongStore unless it is whole and ours."""
         try:
             with path.open("rb") as file:
@@ -249,15 +258,14 @@ class Snapshots:
                         f"snapshot {path.name} belongs to network {network_id.hex()}",
                         why=f"this is network {self._network_id.hex()}",
                     )
-                chunk_count = sum(1 for _ in _chunks(file, path))
-                end = file.tell()
-                if len(file.read(33)) != 32:
-                    raise _damaged(path, "it does not end with its checksum")
                 file.seek(0)
-                digest = sha256()
-                while left := end - file.tell():
-                    digest.update(_read(file, min(left, 1 << 20), path))
-                if file.read(32) != digest.digest():
+                digest, chunk_count = sha256(_read(file, _CHUNKS_AT, path)), 0
+                for _ in _chunks(file, path, digest.update):
+                    chunk_count += 1
+                    pause()
+                if len(last := file.read(33)) != 32:
+                    raise _damaged(path, "it does not end with its checksum")
+                if last != digest.digest():
                     raise _damaged(path, "the checksum of the whole does not match")
         except OSError as error:
             raise _damaged(path, error.strerror or str(error)) from error

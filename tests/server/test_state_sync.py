@@ -19,7 +19,7 @@ import trio.testing
 from p2pledger.api.client import Client, Place, RequestFailed
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.server import serve
-from p2pledger.server.config import PeerAddress, ServerConfig
+from p2pledger.server.config import PeerAddress, ServerConfig, load_config, write_config
 from p2pledger.server.journal import Journal
 from p2pledger.server.state_sync import StateSync, _offers, _Source
 from p2pledger.storage.snapshots import Snapshots
@@ -111,13 +111,26 @@ def test_one_peer_cannot_end_the_wait_for_admission(tmp_path: Path, monkeypatch:
     trio.run(join, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
-async def test_a_snapshot_above_the_limit_is_not_fetched(tmp_path: Path) -> None:
-    huge = lying("storage", lambda first, final, offers: (first, final, ((offers[0][0], 2**40),)))
+@pytest.mark.parametrize(
+    ("offered_bytes", "settings", "refusal"),
+    [
+        (2**30 + 1, {}, None),
+        (2**30 + 1, {"max_snapshot_mib": 1_024}, "max_snapshot_mib is 1024"),
+        (2**50, {}, "more than the memory here"),
+    ],
+)
+async def test_the_machine_limits_the_size_of_a_snapshot_unless_a_limit_is_set(
+    tmp_path: Path, offered_bytes: int, settings: dict[str, int], refusal: str | None
+) -> None:
+    huge = lying("storage", lambda first, final, offers: (first, final, ((offers[0][0], offered_bytes),)))
     async with started(grown(tmp_path), make_peer=huge) as validator:
-        config = newcomer(tmp_path, address_of(validator))
-        async with started(config):
-            assert "max_snapshot_mib is 1024" in events(config, "state_sync_fallback")[0]["sentence"]
-            assert not events(config, "state_sync_progress")
+        write_config(replace(config := newcomer(tmp_path, address_of(validator)), **settings))
+        async with started(load_config(config.directory)):
+            if refusal is None:
+                assert events(config, "state_synced")
+            else:
+                assert refusal in events(config, "state_sync_fallback")[0]["sentence"]
+                assert not events(config, "state_sync_progress")
 
 
 @pytest.mark.slow
