@@ -16,11 +16,13 @@ from typing import Final
 import h11
 import trio
 
+from p2pledger.ledger.state_size import TableSize
 from p2pledger.network.queries import NodeStatus
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.server.contacts import host_and_port
 from p2pledger.server.health import STATES, Health
+from p2pledger.server.resources import memory
 from p2pledger.server.running import Stats
 
 __all__ = ["Sample", "exposition", "serve_metrics"]
@@ -42,6 +44,7 @@ class Sample:
     directory: Path
     faults_contained: int = 0
     has_parked_tasks: bool = False
+    tables: tuple[TableSize, ...] = ()
 
 
 def exposition(sample: Sample) -> str:
@@ -83,12 +86,23 @@ def exposition(sample: Sample) -> str:
     add("commits_total", "Groups of records synced to the disk.", stats.commits)
     levels = {_labels(level=level): sample.logged.get(level, 0) for level in ("warning", "error")}
     add("log_lines_total", "Warnings and errors logged.", levels)
+    sizes = {_table_labels(size): size for size in sample.tables}
+    add("state_rows", "Rows of the state.", {labels: size.rows for labels, size in sizes.items()})
+    add("state_bytes", "Bytes of their keys and values.", {labels: size.size_bytes for labels, size in sizes.items()})
+    free_bytes, limit_bytes = memory()
+    add("memory_free_bytes", "Memory left on the machine or in the node's control group.", free_bytes)
+    add("memory_limit_bytes", "Memory of the machine, or the limit of the control group.", limit_bytes)
     with suppress(OSError):
         add("disk_free_bytes", "Free space on the disk of its directory.", shutil.disk_usage(sample.directory).free)
         add("chain_bytes", "Size of chain.db.", (sample.directory / "chain.db").stat().st_size)
     add("cpu_seconds_total", "Processor time used.", stats.cpu_s, "process_")
     add("resident_memory_bytes", "Resident memory.", round(stats.rss_mib * 2**20), "process_")
     return "\n".join(lines) + "\n"
+
+
+def _table_labels(size: TableSize) -> str:
+    table = size.table.name.lower()
+    return _labels(table=table) if size.kind is None else _labels(table=table, kind=str(size.kind))
 
 
 def _labels(**labels: str) -> str:

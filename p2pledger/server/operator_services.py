@@ -9,12 +9,14 @@ from typing import Final
 import trio
 
 from p2pledger.ledger.market.holdings.due import Parked
+from p2pledger.ledger.state_size import table_sizes
 from p2pledger.network.peer import Peer
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.server.config import ServerConfig
 from p2pledger.server.health import Monitor
 from p2pledger.server.journal import Journal
 from p2pledger.server.running import RunningServer
+from p2pledger.server.usage_log import log_usage
 from p2pledger.server.validator_queries import Exchange
 from p2pledger.storage.store import Store
 
@@ -45,7 +47,8 @@ class Attendant:
         return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))
 
     async def start(self, nursery: trio.Nursery, server: RunningServer) -> None:
-        """Starts what the settings ask for. A node of a cluster asks for nothing."""
+        """Starts the log of memory and disk, and what the settings ask for."""
+        nursery.start_soon(log_usage, self._config.directory, lambda: self._peer.final_version, self._journal)
         if self._config.metrics:
             from p2pledger.server.metrics import Sample, serve_metrics  # Other nodes start sooner without HTTP.
 
@@ -54,7 +57,8 @@ class Attendant:
                 node = peer.node
                 header, logged = node.final_block.header, monitor.logged
                 faults = node.faults_contained, bool(node.final_version.scan(Parked.table, Parked.prefix(), limit=1))
-                return Sample(monitor.health(), peer.status(), server.stats(), header, logged, directory, *faults)
+                health, tables = monitor.health(), tuple(table_sizes(node.final_version))
+                return Sample(health, peer.status(), server.stats(), header, logged, directory, *faults, tables)
 
             await nursery.start(serve_metrics, self._config.metrics, sample)
         if self._exchange.asks:

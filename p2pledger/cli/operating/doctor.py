@@ -26,10 +26,12 @@ def doctor(
 
     For a cluster, an institution or a manifest it also warns of each region whose loss would stop the network.
     For a network on an older rules version it lists the missing corrections, and says how to upgrade.
+    It warns when memory or disk would run out within 30 days, and when finished records never leave the state.
     """
     import os
 
     from p2pledger.server.config import GENESIS_FILE
+    from p2pledger.verification.headroom import headroom_checks
     from p2pledger.verification.machine import check_machine
     from p2pledger.verification.region_loss import region_check
     from p2pledger.verification.rules_advice import rules_check
@@ -38,6 +40,7 @@ def doctor(
     if directory is None and network is None:
         usual = Path(os.environ.get("P2PLEDGER_DIRECTORY") or DEFAULT_DIRECTORY)
         directory = Path() if Path(GENESIS_FILE).is_file() else usual
+    checks += headroom_checks(directory)
     if rules := rules_check(directory):
         checks.append(rules)
     if regions := region_check(directory, network):
