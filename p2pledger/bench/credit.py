@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from functools import cached_property
 
 from p2pledger.bench.venue import CALENDAR, VENUE, VENUE_ACCOUNT, VenueDesk
 from p2pledger.cluster.consortium import BANK
@@ -22,6 +23,10 @@ __all__ = ["CreditDesk"]
 
 class CreditDesk(VenueDesk):
     """Sets the limits in a world that is open already, signs the trades, and counts again what they freed."""
+
+    @cached_property
+    def _given(self) -> Counter[tuple[str, str]]:
+        return Counter()
 
     async def prepare(self) -> None:
         """P2PLedgerError where the ledger refuses something."""
@@ -43,9 +48,14 @@ class CreditDesk(VenueDesk):
         identifier, data = self._signed([made, Settle(made.id, VENUE_ACCOUNT)], VENUE.name)
         return Order(trade, identifier, self._valid_until, data)
 
+    def count(self, trade: Trade) -> None:
+        """Note a settled trade for ``faults``."""
+        self._given[trade.seller, trade.source] += trade.quantity
+        self._given[trade.buyer, trade.money] += trade.price
+
     async def faults(self, settled: Iterable[Trade]) -> tuple[str, ...]:
         """What is wrong unless each limit and position has freed exactly what its broker gave, and none is in use."""
-        given: Counter[tuple[bytes, bytes]] = Counter()
+        given = Counter({(account_named(name), asset_id(text)): units for (name, text), units in self._given.items()})
         for trade in settled:
             given[account_named(trade.seller), asset_id(trade.source)] += trade.quantity
             given[account_named(trade.buyer), asset_id(trade.money)] += trade.price

@@ -28,7 +28,7 @@ _POLL_S: Final = 0.1
 class NettingDesk(VenueDesk):
     """Signs the trades, closes the cycles, and counts what they settled."""
 
-    _settled = 0
+    _entered = _settled = 0
 
     async def prepare(self) -> None:
         """P2PLedgerError where the ledger refuses something."""
@@ -58,7 +58,11 @@ class NettingDesk(VenueDesk):
                 if is_last:
                     return
 
+    def count(self, trade: Trade) -> None:
+        """Note an entered trade for ``faults``."""
+        self._entered += 1
+
     async def faults(self, entered: Iterable[Trade]) -> tuple[str, ...]:
         """What is wrong unless the cycles have settled all trades."""
-        wanted = sum(1 for _ in entered)
+        wanted = self._entered + sum(1 for _ in entered)
         return (f"cycles settled {self._settled:,} of {wanted:,} trades",) if self._settled != wanted else ()

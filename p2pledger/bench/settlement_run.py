@@ -1,6 +1,6 @@
 """One measured run of trades through a cluster of real processes, from the genesis to the final checks.
 
-    1  the cluster starts, its ledger is opened; all orders are signed beforehand (nothing of this is measured)
+    1  the cluster starts, its ledger is opened; orders are signed beforehand (``load/spool.py``; not measured)
     2  the window: orders fall due at their moments, whatever the ledger does; those of the warm-up do not count
     3  every order is followed to its end, or until its client has waited as long as the limit says
     4  the gate: all nodes agree on one chain and one state root, every order is accounted for, supply is conserved by
@@ -15,9 +15,10 @@ from __future__ import annotations
 import time
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, closing
 from dataclasses import asdict, dataclass, field, replace
-from itertools import islice, takewhile
+from functools import partial
+from itertools import islice
 from math import ceil, floor, isfinite
 from pathlib import Path
 from typing import Any, Final, Self
@@ -33,6 +34,7 @@ from p2pledger.bench.priority import ahead_of_others
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.propagation import BlockTimes, block_times
 from p2pledger.bench.stages import Breakdown, RecordingSession, Submissions, find_journeys, read_breakdown
+from p2pledger.bench.tally import Tally
 from p2pledger.bench.venue import VENUE
 from p2pledger.bench.workloads import BROKERS, CREDIT, NETTING, THOUSAND_LEG, workload
 from p2pledger.cluster.consortium import BANK, node_directory, validator_names
@@ -45,15 +47,16 @@ from p2pledger.load.arrivals import Arrivals
 from p2pledger.load.books import Books
 from p2pledger.load.chain import UNREACHABLE, wait_agreement
 from p2pledger.load.cluster_queries import holdings_of, look_up, open_world, supply_of
-from p2pledger.load.generator import Load, Session, State, percentile
+from p2pledger.load.generator import Generator, Load, Session, percentile
 from p2pledger.load.orders import Order, OrderDesk
 from p2pledger.load.session import ClientSession
+from p2pledger.load.spool import Spool
 from p2pledger.load.timer import alarm
 from p2pledger.load.trades import TradeSource
 from p2pledger.network.topology import Topology
 from p2pledger.network.tracing import Timelines
 from p2pledger.primitives.chain.blocks import Block, Header
-from p2pledger.primitives.chain.genesis import ENGINES
+from p2pledger.primitives.chain.genesis import ENGINES, Genesis
 from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggestion
@@ -76,8 +79,8 @@ _LAG_LIMIT_MS: Final = 1.0
 _LAG_SHARE: Final = 0.05
 """Lateness that it is allowed where that is more, as a share of the median latency. Orders wait for a third of it at
 most, so that several travel in one message: it costs the same whatever it carries."""
-_RECENT: Final = 500
-"""Latencies by which it is known how long orders take at present."""
+_IN_MEMORY: Final = 100_000
+"""Signed orders that wait in memory. Further ones wait in a file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,19 +126,26 @@ class Plan:
         names = validator_names(self.validators)
         if self.network:
             Topology.parse(self.network).check_names(names)
-        if max(self.moments()) < self.warmup_s:
+        if all(moment < self.warmup_s for moment in _moments(self)):
             raise InvalidInput(f"of {self.arrivals} nothing falls due behind the warm-up", code="usage")
         return self
 
     def moments(self) -> list[float]:
         """When orders fall due, in seconds. InvalidInput for arrivals that are none."""
-        return list(Arrivals.parse(self.arrivals).due_s(self.seconds, self.seed)) or [0.0]
+        return list(_moments(self))
 
     def cluster_parameters(self) -> Parameters:
         in_genesis = {name: value for name, value in self.parameters.items() if name not in VOTED_ONLY}
         defaults = development_parameters("consortium", self.engine, self.validators)
         parameters = with_overrides(self.engine, defaults, in_genesis)
         return parameters if "replay_window" in self.parameters else lasting(self.engine, parameters, self.seconds)
+
+
+def _moments(plan: Plan) -> Iterator[float]:
+    """``Plan.moments``, one at a time."""
+    moments = Arrivals.parse(plan.arrivals).due_s(plan.seconds, plan.seed)
+    yield next(moments, 0.0)
+    yield from moments
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,13 +228,13 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
     ``meanwhile`` is started with the cluster and its world just before the window opens, and runs to its own end.
     """
     plan.check()
-    moments = plan.moments()
-    source = workload(plan.workload, len(moments), plan.seed, money_register=BANK)
-    if source.count < len(moments):
+    count = sum(1 for _ in _moments(plan))
+    source = workload(plan.workload, count, plan.seed, money_register=BANK)
+    if source.count < count:
         raise InvalidInput(
-            f"{plan.workload} has {source.count:,} trades, and {len(moments):,} fall due",
+            f"{plan.workload} has {source.count:,} trades, and {count:,} fall due",
             why="what is offered would end within the window, and its rate be that of nothing",
-            hint=f"With these arrivals it lasts for --seconds {moments[source.count]:.1f}",
+            hint=f"With these arrivals it lasts for --seconds {next(islice(_moments(plan), source.count, None)):.1f}",
             code="usage",
         )
     progress.say(f"starting {plan.validators} validators")
@@ -245,18 +255,18 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
             opening=False,
             index=plan.index,
         )
-        return await _run_on(cluster, plan, moments, source, progress, meanwhile)
+        return await _run_on(cluster, plan, count, source, progress, meanwhile)
 
 
 async def _run_on(
     cluster: Cluster,
     plan: Plan,
-    moments: Sequence[float],
+    count: int,
     source: TradeSource,
     progress: Progress,
     meanwhile: _Task | None,
 ) -> Run:
-    async with cluster, alarm() as sleep_until:
+    async with cluster, alarm() as sleep_until, AsyncExitStack() as stack:
         if terms := terms_to_vote(plan.parameters, cluster.genesis.parameters):
             progress.say(f"voting for {', '.join(f'{name}={value}' for name, value in terms.items())}")
             await put_in_force(cluster, terms)
@@ -270,30 +280,40 @@ async def _run_on(
             await venue.prepare()
             orders: Iterator[Order] = map(venue.sign, source.trades)
         elif plan.workload == THOUSAND_LEG:
-            instructions = ThousandLegs(cluster, source.world, len(moments), plan.seed)
+            instructions = ThousandLegs(cluster, source.world, count, plan.seed)
             await instructions.prepare(progress)
             orders = instructions.orders()
         else:
             desk = OrderDesk(cluster.consortium, plan.seed)
             orders = (desk.sign(trade, valid_until) for trade in source.trades)
-        books = Books(source.world)
-        # Books are kept afterwards: while the window is open the generator has no time for them.
-        finals: list[tuple[Order, int]] = []
+        progress.say(f"signing {count:,} orders")
+        if count > _IN_MEMORY:
+            spool = stack.enter_context(closing(Spool(orders, count, cluster.directory)))
+            await spool.prepare(plan.seconds * (1 - _IN_MEMORY / count), ahead=_IN_MEMORY)
+            orders = spool
         submissions: Submissions = []
-        load = Load(
+        # Stages are drawn from the record of every order, which grows with the run.
+        make = (
+            partial(Load, moments=plan.moments())
+            if plan.stages
+            else partial(Generator, moments=_moments(plan), count=count)
+        )
+        load: Generator = make(
             orders,
-            moments=moments[: source.count],
             nodes=len(cluster.nodes),
             gateways=plan.gateways,
             connect=lambda index: _gateway(cluster, index, submissions if plan.stages else None),
             patience_s=plan.limit_s,
-            signed_ahead=len(moments),
+            signed_ahead=_IN_MEMORY,
             slot_s=_SLOT_S,
             tries_again=plan.tries_again,
             sleep_until=sleep_until,
         )
-        load.on_final = lambda order, code: finals.append((order, code))
-        progress.say(f"signing {load.count:,} orders")
+        books, tally = Books(source.world), Tally(plan.warmup_s, plan.seconds, plan.limit_s)
+        waits = _Waits(cluster.genesis, load, plan.warmup_s)
+        load.on_final, load.on_ended, load.on_lag = partial(_enter, books, venue), tally.add, tally.add_lag
+        if plan.engine in ("dpos", "poa"):
+            tally.on_wait = waits.add
         await load.sign_ahead()
         progress.say(f"{load.count:,} orders, {plan.arrivals}, for {plan.seconds:g} s")
         series: list[tuple[float, int, int]] = []
@@ -306,18 +326,20 @@ async def _run_on(
                 others.start_soon(venue.close_cycles, ended)
             for name in cluster.nodes:
                 others.start_soon(_measure_usage, cluster, name, plan, load, usage)
-            nursery.start_soon(_sample, load, plan.seconds, series, progress)
+            nursery.start_soon(_sample, load, plan, tally, series, progress)
             with ahead_of_others():
                 await load.run()
             ended.set()
             nursery.cancel_scope.cancel()
         progress.say("waiting until all nodes agree, and counting again")
-        faults, last_height = await _judge(cluster, plan, load, books, finals, height)
+        faults, last_height = await _judge(cluster, plan, load, books, tally, height)
         if venue is not None and not faults:
-            faults = await venue.faults(order.trade for order, code in finals if code == 0)
-        nullified = await _failed(cluster, load, plan, height + 1, last_height)
+            faults = await venue.faults(())
+        for flight in load.flights.values() if tally.on_wait is not None else ():
+            waits.add(flight.due_s, flight.due_s + plan.limit_s)
+        nullified = await _failed(cluster, waits, height + 1, last_height)
         journeys = []
-        if plan.stages and not faults:
+        if isinstance(load, Load) and not faults:
             async with cluster.connect(oversees=True) as client:
                 journeys = await find_journeys(client, load, submissions, warmup_s=plan.warmup_s, limit_s=plan.limit_s)
         opened_us = clock_us() - round(1_000_000 * (trio.current_time() - load.started_s))
@@ -325,7 +347,7 @@ async def _run_on(
     # The nodes have ended: their traces are whole.
     times = _block_times(cluster.directory, weights, plan, opened_us)
     nodes = [usage[name] for name in cluster.nodes]
-    run = _result(plan, load, series, nodes, faults, last_height - height, nullified, times)
+    run = _result(plan, load, tally, series, nodes, faults, last_height - height, nullified, times)
     return replace(run, stages=read_breakdown(journeys, cluster.directory, weights))
 
 
@@ -333,10 +355,31 @@ def _final_s(plan: Plan) -> float:
     return finality_s(plan.engine, plan.cluster_parameters())
 
 
-def _enter(books: Books, order: Order, code: int) -> None:
+def _enter(books: Books, venue: CreditDesk | NettingDesk | None, order: Order, code: int) -> None:
     """What became final, into the books."""
-    for trade in (order.trade, *order.more) if code == 0 else ():
-        books.settle(trade)
+    if code == 0:
+        books.settle(order.trade)
+        for trade in order.more:
+            books.settle(trade)
+        if venue is not None:
+            venue.count(order.trade)
+
+
+class _Waits:
+    """The longest wait that began in each slot, as ``failed_slots`` takes them."""
+
+    def __init__(self, genesis: Genesis, load: Generator, warmup_s: float) -> None:
+        self._load, self._warmup_s = load, warmup_s
+        self.slot_s, self._delay_s = genesis.parameters.slot_ms / 1000, genesis.parameters.batch_delay_ms / 1000
+        self._offset_s = time.time() - trio.current_time() - genesis.time_ms / 1000
+        self.longest: dict[int, tuple[float, float]] = {}
+
+    def add(self, due_s: float, ended_s: float) -> None:
+        opened_s = self._offset_s + self._load.started_s
+        from_s, to_s = opened_s + max(self._warmup_s, due_s + self._delay_s), opened_s + ended_s
+        slot = ceil(from_s / self.slot_s)
+        if slot not in self.longest or to_s > self.longest[slot][1]:
+            self.longest[slot] = from_s, to_s
 
 
 @asynccontextmanager
@@ -346,21 +389,20 @@ async def _gateway(cluster: Cluster, index: int, submissions: Submissions | None
         yield session if submissions is None else RecordingSession(session, cluster.nodes[index], submissions)
 
 
-async def _sample(load: Load, seconds: float, series: list[tuple[float, int, int]], progress: Progress) -> None:
+async def _sample(
+    load: Generator, plan: Plan, tally: Tally, series: list[tuple[float, int, int]], progress: Progress
+) -> None:
     await load.opened.wait()
-    due = 0
     while True:
         await trio.sleep(_SAMPLE_S)
         elapsed_s = trio.current_time() - load.started_s
-        while due < load.count and load.moments[due] <= elapsed_s:
-            due += 1
-        series.append((round(elapsed_s, 3), due, len(load.latencies_s)))
-        if recent := sorted(islice(reversed(load.latencies_s.values()), _RECENT)):
-            load.slot_s = max(_SLOT_S, _LAG_SHARE / 3 * percentile(recent, 0.5))
-        progress.show(elapsed_s, seconds, len(load.latencies_s))
+        series.append((round(elapsed_s, 3), load.due_by(elapsed_s), tally.committed))
+        if tally.recent_s:
+            load.slot_s = max(_SLOT_S, _LAG_SHARE / 3 * percentile(sorted(tally.recent_s), 0.5))
+        progress.show(elapsed_s, plan.seconds, tally.committed)
 
 
-async def _measure_usage(cluster: Cluster, name: str, plan: Plan, load: Load, usage: dict[str, Usage]) -> None:
+async def _measure_usage(cluster: Cluster, name: str, plan: Plan, load: Generator, usage: dict[str, Usage]) -> None:
     """Read a node's counters at the end of the warm-up and at the end of the window."""
     node = cluster.node(name)
     await load.opened.wait()
@@ -385,12 +427,12 @@ async def _measure_usage(cluster: Cluster, name: str, plan: Plan, load: Load, us
 
 
 async def _judge(
-    cluster: Cluster, plan: Plan, load: Load, books: Books, finals: Sequence[tuple[Order, int]], first_height: int
+    cluster: Cluster, plan: Plan, load: Generator, books: Books, tally: Tally, first_height: int
 ) -> tuple[tuple[str, ...], int]:
     """The gate: what is wrong, and how high the chain is."""
     faults: list[str] = []
     within_s = max(_AGREE_WITHIN_S, _FINALITIES * _final_s(plan))
-    standings = await wait_agreement(cluster, within_s, max(load.heights.values(), default=0))
+    standings = await wait_agreement(cluster, within_s, load.last_height)
     if gone := [name for name in cluster.nodes if name not in standings]:
         faults.append(f"{', '.join(gone)} did not answer at the end")
     if len(set(standings.values())) != 1:
@@ -399,20 +441,17 @@ async def _judge(
     try:
         async with cluster.connect() as client:
             await load.find_late(lambda orders: look_up(client, orders))
-            for order, code in finals:
-                _enter(books, order, code)
             supply, findings = await supply_of(client)
             holdings = await holdings_of(client, cluster.consortium.member_keys, list(supply))
             faults += [*findings, *books.compare(supply, holdings)]
     except UNREACHABLE as error:
         faults.append(f"no node could be asked at the end: {error}")
-    result = load.result()
-    if result.submitted != result.committed + sum(result.rejected.values()) + result.timed_out + result.unfinished:
+    if load.count != tally.ended + len(load.flights):
         faults.append("not every order is accounted for")
     return tuple(faults), height
 
 
-async def _failed(cluster: Cluster, load: Load, plan: Plan, first_height: int, last_height: int) -> int:
+async def _failed(cluster: Cluster, waits: _Waits, first_height: int, last_height: int) -> int:
     """How many views (simplex) or slots (dpos, poa) failed; under pow and pos, where they are won by luck, 0."""
     genesis = cluster.genesis
     if last_height <= first_height or genesis.engine in ("pow", "pos"):
@@ -425,17 +464,11 @@ async def _failed(cluster: Cluster, load: Load, plan: Plan, first_height: int, l
                     return Block.decode((await client.block(height)).block).header
 
                 return await nullified_between(await header_at(first_height), await header_at(last_height), header_at)
-            blocks = [Block.decode((await client.block(at)).block) for at in range(first_height, last_height + 1)]
+            heights = range(first_height, last_height + 1)
+            taken = [Block.decode((await client.block(at)).block).header.view for at in heights]
     except UNREACHABLE:  # then the gate has said so
         return 0
-    opened_s = time.time() - (trio.current_time() - load.started_s) - genesis.time_ms / 1000
-    delay_s = genesis.parameters.batch_delay_ms / 1000
-    waits = [
-        (opened_s + max(plan.warmup_s, due_s + delay_s), opened_s + due_s + load.latencies_s.get(number, plan.limit_s))
-        for number, due_s in enumerate(load.moments)
-        if load.states[number] != State.REJECTED
-    ]
-    return failed_slots([block.header.view for block in blocks], waits, genesis.parameters.slot_ms / 1000)
+    return failed_slots(taken, waits.longest.values(), waits.slot_s)
 
 
 async def nullified_between(first: Header, last: Header, header_at: Callable[[int], Awaitable[Header]]) -> int:
@@ -475,7 +508,8 @@ def _block_times(directory: Path, weights: Mapping[str, int], plan: Plan, opened
 
 def _result(
     plan: Plan,
-    load: Load,
+    load: Generator,
+    tally: Tally,
     series: list[tuple[float, int, int]],
     usage: Sequence[Usage],
     faults: tuple[str, ...],
@@ -483,43 +517,27 @@ def _result(
     nullified: int,
     times: tuple[BlockTimes, ...],
 ) -> Run:
-    first = sum(1 for _ in takewhile(lambda moment: moment < plan.warmup_s, load.moments))
-    counted = range(first, load.count)
-    latencies = Histogram(round(1_000_000 * plan.limit_s))
-    rejected: dict[str, int] = {}
-    committed = timed_out = unfinished = 0
-    for number in counted:
-        state = load.states[number]
-        if state == State.COMMITTED:
-            committed += 1
-            latencies.add(round(1_000_000 * load.latencies_s[number]))
-        elif state == State.REJECTED:
-            title = load.title_of(number)
-            rejected[title] = rejected.get(title, 0) + 1
-        elif state == State.GIVEN_UP:
-            timed_out += 1
-            latencies.add_missing()
-        else:
-            unfinished += 1
-            latencies.add_missing()
-    window_s = plan.seconds - plan.warmup_s
-    # What was committed while the window was open, whenever it fell due: a backlog of the warm-up counts for nobody.
-    ends = [load.moments[number] + load.latencies_s[number] for number in load.latencies_s]
-    in_window = sum(plan.warmup_s <= end < plan.seconds for end in ends)
+    latencies, committed = tally.latencies, len(tally.latencies)
+    missing = [flight for flight in load.flights.values() if flight.due_s >= plan.warmup_s]
+    latencies.add_missing(len(missing))
+    timed_out = sum(flight.is_given_up for flight in missing)
+    submitted, window_s = len(latencies) + tally.rejected.total(), plan.seconds - plan.warmup_s
+    order_bytes = tally.order_bytes + sum(len(flight.order.data) for flight in load.flights.values())
+    lag_us = tally.lags.percentile_us(0.99)
     return Run(
         plan=plan,
-        submitted=len(counted),
+        submitted=submitted,
         committed=committed,
-        rejected=rejected,
+        rejected=dict(tally.rejected),
         timed_out=timed_out,
-        unfinished=unfinished,
+        unfinished=len(missing) - timed_out,
         latencies=latencies,
-        lag_p99_ms=round(1000 * percentile(sorted(load.lags_s), 0.99), 3),
-        offered_per_s=round(len(counted) / window_s, 2),
-        committed_per_s=round(in_window / window_s, 2),
+        lag_p99_ms=(tally.lags.limit_us if lag_us is None else lag_us) / 1000,
+        offered_per_s=round(submitted / window_s, 2),
+        committed_per_s=round(tally.committed_in_window / window_s, 2),
         blocks=blocks,
         nullified=nullified,
-        transaction_bytes=round(sum(len(order.data) for order in load.orders) / len(load.orders), 1),
+        transaction_bytes=round(order_bytes / load.count, 1),
         block_times=times,
         series=tuple(series),
         nodes=tuple(usage),

@@ -12,20 +12,24 @@ sent later because something else was slow.
 
 A gateway is one client with a home node. It sends what is due in groups, because a message costs the same whatever it
 carries. *Busy* is not an outcome: the trade is sent again after the time that the node named, and its clock runs on.
+Nor is ``block_full``, which leaves no trace on the ledger.
 If the gateway's node goes away, it connects to the next one and sends everything again that it has not seen final:
 a transaction is executed once, whatever the number of copies, and every session that submitted it is told its outcome.
+
+``Generator`` keeps only the orders that have not ended. ``Load`` also keeps every order and its outcome.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from enum import IntEnum
 from heapq import heappop, heappush
+from itertools import takewhile
 from struct import iter_unpack
+from time import perf_counter
 from typing import Final, Protocol, overload
 
 import trio
@@ -42,7 +46,11 @@ _SLOT_S: Final = 0.005
 _MOST_AT_ONCE: Final = 500
 """Most orders in one message."""
 _SIGNED_AHEAD: Final = 100_000
-"""Orders that are signed before the window opens; further ones are signed while it is open."""
+"""Orders that are signed before the window opens; further ones are signed as these are sent."""
+_MIN_SIGNED_AHEAD: Final = 1_000
+_SIGNING_SLICE_S: Final = 0.0002
+"""Time after which signing gives way to sending and listening."""
+_SIGNING_PAUSE_S: Final = 0.005
 _RECONNECT_S: Final = 0.2
 """Pause before a gateway connects again."""
 _RETRY_STEP_S: Final = 0.01
@@ -58,8 +66,8 @@ class State(IntEnum):
 
 
 # Plain integers and sets, for the loops over single orders: looking up an enum's member costs more than the rest.
-_SENT, _COMMITTED, _REJECTED, _GIVEN_UP = map(int, (State.SENT, State.COMMITTED, State.REJECTED, State.GIVEN_UP))
-_ENDED: Final = frozenset({_COMMITTED, _REJECTED})
+_COMMITTED, _REJECTED = int(State.COMMITTED), int(State.REJECTED)
+_BLOCK_FULL: Final = int(Reason.BLOCK_FULL)
 _LATER: Final = frozenset(map(int, (Reason.BUSY, Reason.NOT_READY)))
 _ON_ITS_WAY: Final = frozenset(map(int, (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)))
 """Answers after which the node will tell this session the outcome."""
@@ -146,39 +154,48 @@ def percentile(ordered: Sequence[float], share: float) -> float:
     return ordered[min(len(ordered), int(rank)) - 1]
 
 
+@dataclass(slots=True)
+class Flight:
+    """A signed order that has not ended. ``due_s`` counts from the opening of the window."""
+
+    number: int
+    order: Order
+    due_s: float
+    gateway: _Gateway | None = None
+    is_given_up: bool = False
+
+
 class _Gateway:
-    """One client: its home node, and what it was given to send."""
+    """One client: its home node, and what it has to send again."""
 
     def __init__(self, index: int, home: int) -> None:
         self.index = index
         self.node = home
         self.retries: list[tuple[float, list[int]]] = []
-        self.given: list[range] = []
-        """All numbers that it was ever given to send."""
         self.send: Callable[[Sequence[int]], None] | None = None
-        """None while there is no session. The next session begins with everything given that has not ended."""
+        """None while there is no session. The next session begins with all its orders that have not ended."""
         self.is_refused = trio.Event()
         """There is something to send again."""
 
-    def give(self, numbers: range) -> None:
-        self.given.append(numbers)
-        if self.send is not None:
-            self.send(numbers)
+    def retry(self, numbers: list[int], after_ms: int) -> None:
+        heappush(self.retries, (trio.current_time() + max(after_ms, 5) / 1000, numbers))
+        self.is_refused.set()
 
 
-class Load:
-    """Sends ``orders`` through ``gateways`` clients, each when it is due, and follows them to their ends.
+class Generator:
+    """Sends ``count`` orders through ``gateways`` clients, each when it is due, and follows them to their ends.
 
     ``moments``: seconds after the opening of the window, ascending, one for each order. ``slot_s``: what fell due
     within it travels in one message; it may be changed at any time. ``tries_again``: whether what a node is too busy
-    for is sent again. ``sleep_until``: how it waits for the next moment.
+    for, or a block too full, is sent again. ``sleep_until``: how it waits for the next moment.
     """
 
     def __init__(
         self,
         orders: Iterator[Order],
         *,
-        moments: Sequence[float],
+        moments: Iterable[float],
+        count: int,
         nodes: int,
         gateways: int,
         connect: Connect,
@@ -188,7 +205,7 @@ class Load:
         tries_again: bool = True,
         sleep_until: SleepUntil = trio.sleep_until,
     ) -> None:
-        self._source = orders
+        self._source, self._moments = orders, iter(moments)
         self._connect = connect
         self._nodes = nodes
         self._patience_s = patience_s
@@ -196,20 +213,22 @@ class Load:
         self._signed_ahead = signed_ahead
         self._tries_again = tries_again
         self._sleep_until = sleep_until
-        self.moments = moments
-        self.count = count = len(moments)
-        self.orders: list[Order] = []
-        self.states = bytearray(count)
-        self.codes: dict[int, int] = {}
-        self.heights: dict[int, int] = {}
-        self.latencies_s: dict[int, float] = {}
-        self.number_of: dict[bytes, int] = {}
+        self.count = count
+        self._waiting: deque[Flight] = deque()
+        self._signed = 0
+        self.flights: dict[int, Flight] = {}
+        """The orders that were sent and have not ended, by number."""
+        self._by_id: dict[bytes, Flight] = {}
         self.gateways = [_Gateway(i, i % nodes) for i in range(gateways)]
         self.on_final: Callable[[Order, int], None] = lambda order, code: None
         """Called once for each trade that is final on the ledger, with its code."""
+        self.on_ended: Callable[[Flight, int, float], None] = lambda flight, code, ended_s: None
+        """The same, also for refusals at the edge, with the seconds since the opening of the window."""
+        self.on_lag: Callable[[float], None] = lambda lag_s: None
+        """Called for each message, with the seconds by which its first order left late."""
         self.started_s = 0.0
         self.last_final_s = 0.0
-        self.lags_s: list[float] = []
+        self.last_height = 0
         self.sent = 0
         self.pending = count
         self.opened = trio.Event()
@@ -217,30 +236,30 @@ class Load:
         self.all_ended = trio.Event()
         self._closing = False
 
-    # --- before the window ------------------------------------------------------------------------------------------
+    # --- signing ----------------------------------------------------------------------------------------------------
 
     async def sign_ahead(self) -> None:
         """Signs the first orders, so that signing does not compete with the ledger while it is measured."""
-        while len(self.orders) < min(self.count, self._signed_ahead):
-            self._sign_some(100)
+        while self._signed < min(self.count, self._signed_ahead):
+            for _ in range(min(100, self.count - self._signed)):
+                self._sign_one()
             await trio.lowlevel.checkpoint()
 
-    def _sign_some(self, most: int) -> None:
-        for _ in range(min(most, self.count - len(self.orders))):
-            order = next(self._source)
-            self.number_of[order.id] = len(self.orders)
-            self.orders.append(order)
+    def _sign_one(self) -> None:
+        self._waiting.append(Flight(self._signed, next(self._source), next(self._moments)))
+        self._signed += 1
+
+    async def _sign_the_rest(self) -> None:
+        ahead = max(self._signed_ahead, _MIN_SIGNED_AHEAD)
+        while self._signed < self.count:
+            until_s = perf_counter() + _SIGNING_SLICE_S
+            while len(self._waiting) < ahead and self._signed < self.count:
+                self._sign_one()
+                if perf_counter() >= until_s:
+                    break
+            await trio.sleep(0 if len(self._waiting) < ahead else _SIGNING_PAUSE_S)
 
     # --- the window -------------------------------------------------------------------------------------------------
-
-    @property
-    def window_s(self) -> float:
-        """From the first moment to the one at which another order would fall due, at the rate of those that did."""
-        return self.moments[-1] * self.count / max(1, self.count - 1) if self.count else 0.0
-
-    def due_s(self, number: int) -> float:
-        """When a trade is due, on Trio's clock."""
-        return self.started_s + self.moments[number]
 
     async def run(self) -> None:
         """Connects all gateways, opens the window, and returns when every trade has ended or was given up."""
@@ -256,40 +275,50 @@ class Load:
             self._closing = True
             nursery.cancel_scope.cancel()
 
-    async def _sign_the_rest(self) -> None:
-        while len(self.orders) < self.count:
-            ahead = len(self.orders) - self.sent
-            self._sign_some(20 if ahead > 1_000 else 100)
-            await trio.sleep(0.002 if ahead > 1_000 else 0)
-
     async def _send_what_is_due(self) -> None:
-        slot, slot_ends_s = 0, self.started_s
+        slot, slot_ends_s, waiting = 0, self.started_s, self._waiting
         while self.sent < self.count:
-            await self._sleep_until(max(slot_ends_s, self.due_s(self.sent)))
-            while self.sent >= len(self.orders):
-                await trio.lowlevel.checkpoint()
+            while not waiting:  # noqa: ASYNC110
+                await trio.sleep(_SIGNING_SLICE_S)
+            await self._sleep_until(max(slot_ends_s, self.started_s + waiting[0].due_s))
             now = trio.current_time()
-            self.lags_s.append(now - self.due_s(self.sent))
-            # The first of them is due: that is what was waited for, whatever rounding says.
-            end = bisect_right(self.moments, now - self.started_s, self.sent + 1, len(self.orders))
-            due = range(self.sent, end)
-            self.states[due.start : due.stop] = bytes((_SENT,)) * len(due)
+            self.on_lag(now - self.started_s - waiting[0].due_s)
             # A slot's trades go through one gateway, the next slot's through the next.
-            self.gateways[slot % len(self.gateways)].give(due)
-            self.sent = due.stop
+            gateway, first = self.gateways[slot % len(self.gateways)], self.sent
+            # The first of them is due: that is what was waited for, whatever rounding says.
+            elapsed_s = max(now - self.started_s, waiting[0].due_s)
+            while waiting and waiting[0].due_s <= elapsed_s:
+                flight = waiting.popleft()
+                flight.gateway = gateway
+                self.flights[flight.number] = self._by_id[flight.order.id] = flight
+            self.sent = flight.number + 1
+            self._note_state(range(first, self.sent), State.SENT)
+            if gateway.send is not None:
+                gateway.send(range(first, self.sent))
             slot, slot_ends_s = slot + 1, now + self.slot_s
+
+    def due_by(self, elapsed_s: float) -> int:
+        """How many of the signed orders have fallen due so long after the opening of the window."""
+        return self.sent + sum(1 for _ in takewhile(lambda flight: flight.due_s <= elapsed_s, self._waiting))
 
     async def _give_up(self) -> None:
         """Clients stop waiting; the connection stays, so a late outcome is still heard."""
         oldest = 0
         while True:
             await trio.sleep(0.25)
-            now = trio.current_time()
-            end = bisect_left(self.moments, now - self.started_s - self._patience_s, oldest, self.sent)
-            overdue = self.states[oldest:end]
-            self.states[oldest:end] = overdue.replace(bytes((_SENT,)), bytes((_GIVEN_UP,)))
-            self._count_ended(overdue.count(_SENT))
-            oldest = end
+            overdue_s, overdue = trio.current_time() - self.started_s - self._patience_s, []
+            while oldest < self.sent:
+                if (flight := self.flights.get(oldest)) is not None:
+                    if flight.due_s >= overdue_s:
+                        break
+                    flight.is_given_up = True
+                    overdue.append(oldest)
+                oldest += 1
+            self._note_state(overdue, State.GIVEN_UP)
+            self._count_ended(len(overdue))
+
+    def _note_state(self, numbers: Sequence[int], state: State) -> None:
+        """For ``Load``."""
 
     def _count_ended(self, count: int) -> None:
         self.pending -= count
@@ -308,21 +337,29 @@ class Load:
         self._seen(ids, [code for code, _ in iter_unpack(">HH", outcomes.codes)], outcomes.height)
 
     def _seen(self, ids: Iterable[bytes], codes: Iterable[int], height: int) -> None:
-        now, states, awaited = trio.current_time(), self.states, 0
+        now, awaited = trio.current_time(), 0
         elapsed_s = now - self.started_s
-        for number, code in zip(map(self.number_of.get, ids), codes, strict=True):
-            if number is None or (before := states[number]) in _ENDED:
+        again: dict[_Gateway, list[int]] = {}
+        for flight, code in zip(map(self._by_id.get, ids), codes, strict=True):
+            if flight is None:
                 continue
-            self.codes[number], self.heights[number] = code, height
-            if code == 0:
-                states[number] = _COMMITTED
-                self.latencies_s[number] = elapsed_s - self.moments[number]
-            else:
-                states[number] = _REJECTED
+            if code == _BLOCK_FULL and self._tries_again and flight.gateway is not None:
+                again.setdefault(flight.gateway, []).append(flight.number)
+                continue
+            self._end(flight, code, height, elapsed_s)
             self.last_final_s = now
-            self.on_final(self.orders[number], code)
-            awaited += before != _GIVEN_UP
+            self.on_final(flight.order, code)
+            awaited += not flight.is_given_up
+        self.last_height = max(self.last_height, height)
         self._count_ended(awaited)
+        for gateway, numbers in again.items():
+            gateway.retry(numbers, 0)
+
+    def _end(self, flight: Flight, code: int, height: int | None, ended_s: float) -> None:
+        """``height`` is None for a refusal at the edge."""
+        del self.flights[flight.number]
+        self._by_id.pop(flight.order.id, None)
+        self.on_ended(flight, code, ended_s)
 
     # --- gateways ---------------------------------------------------------------------------------------------------
 
@@ -349,7 +386,7 @@ class Load:
             try:
                 # What was sent to another node may or may not have reached the others: it is sent again.
                 gateway.retries.clear()
-                gateway.send([number for given in gateway.given for number in given])
+                gateway.send([number for number, flight in self.flights.items() if flight.gateway is gateway])
                 nursery.start_soon(self._retry, gateway)
                 await self._listen(session)
             finally:
@@ -357,30 +394,29 @@ class Load:
 
     async def _submit(self, gateway: _Gateway, session: Session, nursery: trio.Nursery, given: Sequence[int]) -> None:
         """Submit the orders that have not ended, in their order."""
-        states, orders = self.states, self.orders
-        numbers = [number for number in given if states[number] not in _ENDED]
+        flights = self.flights
+        numbers = [number for number in given if number in flights]
         if len(numbers) > _MOST_AT_ONCE:
             for at in range(0, len(numbers), _MOST_AT_ONCE):
                 nursery.start_soon(self._submit, gateway, session, nursery, numbers[at : at + _MOST_AT_ONCE])
                 await trio.lowlevel.checkpoint()
         elif numbers:
-            codes, retry_after_ms = await session.submit([orders[number].data for number in numbers])
+            codes, retry_after_ms = await session.submit([flights[number].order.data for number in numbers])
             if any(codes):
                 self._refused(gateway, numbers, codes, retry_after_ms)
 
     def _refused(self, gateway: _Gateway, numbers: Sequence[int], codes: Sequence[int], retry_after_ms: int) -> None:
         """A node did not take all of a submission. Each refused order is sent again later, or ends as rejected."""
-        states, again, awaited = self.states, [], 0
+        again, awaited = [], 0
         for number, code in zip(numbers, codes, strict=True):
             if self._tries_again and code in _LATER:
                 again.append(number)
-            elif code not in _ON_ITS_WAY and (before := states[number]) not in _ENDED:
-                states[number], self.codes[number] = _REJECTED, code
-                awaited += before != _GIVEN_UP
+            elif code not in _ON_ITS_WAY and (flight := self.flights.get(number)) is not None:
+                self._end(flight, code, None, trio.current_time() - self.started_s)
+                awaited += not flight.is_given_up
         self._count_ended(awaited)
         if again:
-            heappush(gateway.retries, (trio.current_time() + max(retry_after_ms, 5) / 1000, again))
-            gateway.is_refused.set()
+            gateway.retry(again, retry_after_ms)
 
     async def _retry(self, gateway: _Gateway) -> None:
         while True:
@@ -407,14 +443,74 @@ class Load:
 
     async def find_late(self, lookup: Callable[[Sequence[Order]], Awaitable[Sequence[Outcome | None]]]) -> None:
         """At the end: what clients gave up may be on the ledger after all. Then it is committed, and late."""
-        numbers = [i for i in range(self.sent) if self.states[i] in (State.GIVEN_UP, State.SENT)]
-        for at in range(0, len(numbers), _MOST_AT_ONCE):
-            found = await lookup([self.orders[number] for number in numbers[at : at + _MOST_AT_ONCE]])
-            for outcome in found:
+        orders = [flight.order for flight in self.flights.values()]
+        for at in range(0, len(orders), _MOST_AT_ONCE):
+            for outcome in await lookup(orders[at : at + _MOST_AT_ONCE]):
                 if outcome is not None:
                     self.seen_final(outcome)
 
     settle_late = find_late  # its earlier name
+
+
+class Load(Generator):
+    """A generator that keeps each order with its state, code, height and latency, by its number."""
+
+    def __init__(
+        self,
+        orders: Iterator[Order],
+        *,
+        moments: Sequence[float],
+        nodes: int,
+        gateways: int,
+        connect: Connect,
+        patience_s: float = 30.0,
+        slot_s: float = _SLOT_S,
+        signed_ahead: int = _SIGNED_AHEAD,
+        tries_again: bool = True,
+        sleep_until: SleepUntil = trio.sleep_until,
+    ) -> None:
+        super().__init__(
+            orders, moments=moments, count=len(moments), nodes=nodes, gateways=gateways, connect=connect,
+            patience_s=patience_s, slot_s=slot_s, signed_ahead=signed_ahead, tries_again=tries_again,
+            sleep_until=sleep_until,
+        )  # fmt: skip
+        self.moments = moments
+        self.orders: list[Order] = []
+        self.states = bytearray(self.count)
+        self.codes: dict[int, int] = {}
+        self.heights: dict[int, int] = {}
+        self.latencies_s: dict[int, float] = {}
+        self.number_of: dict[bytes, int] = {}
+        self.lags_s: list[float] = []
+        self.on_lag = self.lags_s.append
+
+    def _sign_one(self) -> None:
+        super()._sign_one()
+        order = self._waiting[-1].order
+        self.number_of[order.id] = len(self.orders)
+        self.orders.append(order)
+
+    def _note_state(self, numbers: Sequence[int], state: State) -> None:
+        for number in numbers:
+            self.states[number] = state
+
+    def _end(self, flight: Flight, code: int, height: int | None, ended_s: float) -> None:
+        number = flight.number
+        self.states[number], self.codes[number] = _REJECTED if code else _COMMITTED, code
+        if height is not None:
+            self.heights[number] = height
+        if not code:
+            self.latencies_s[number] = ended_s - flight.due_s
+        super()._end(flight, code, height, ended_s)
+
+    @property
+    def window_s(self) -> float:
+        """From the first moment to the one at which another order would fall due, at the rate of those that did."""
+        return self.moments[-1] * self.count / max(1, self.count - 1) if self.count else 0.0
+
+    def due_s(self, number: int) -> float:
+        """When a trade is due, on Trio's clock."""
+        return self.started_s + self.moments[number]
 
     def title_of(self, number: int) -> str:
         """Why an order was rejected."""
