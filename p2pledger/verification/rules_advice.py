@@ -1,4 +1,4 @@
-"""The check of ``doctor`` that tells a network on an older rules version what it risks, and how to upgrade."""
+"""The checks of ``doctor`` on a network's rules: what an older version risks, and whether retention is on."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import trio
 
+from p2pledger.api.retired import retirement_of
 from p2pledger.cluster.consortium import load_genesis
 from p2pledger.cluster.remote import Remote
 from p2pledger.cluster.rules import rules_standing
@@ -47,6 +48,33 @@ def rules_check(directory: Path | None) -> dict[str, Any] | None:
             ]
         )
     return {"name": "rules", "ok": True, "warning": bool(missing), "found": found, "advice": advice, "missing": missing}
+
+
+def retention_check(directory: Path | None) -> dict[str, Any] | None:
+    """Return the check ``retention``, which warns while it is off; None where there is no readable network."""
+    if directory is None or not (directory / GENESIS_FILE).is_file():
+        return None
+    try:
+        days = load_genesis(directory).parameters.retention_days
+    except P2PLedgerError:
+        return None
+    source = ""
+    try:
+        days = trio.run(_retention_days, directory)
+    except (P2PLedgerError, trio.TooSlowError):
+        source = " in the genesis; no node answers, so a vote may have changed that"
+    found = (f"retention_days is {days}" if days else "off") + source
+    advice = (
+        f"every finished record stays in memory; from rules version {Gate.RETENTION.since} on, switch it on with "
+        "'p2pledger proposal make --set retention_days=2'"
+    )
+    return {"name": "retention", "ok": True, "warning": not days, "found": found, "advice": "" if days else advice}
+
+
+async def _retention_days(directory: Path) -> int:
+    with trio.fail_after(_ANSWER_S):
+        async with Remote(directory).connect() as client:
+            return (await retirement_of(client)).days
 
 
 async def _in_force(directory: Path, first: int) -> tuple[int, str, bool]:

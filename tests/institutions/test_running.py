@@ -193,6 +193,7 @@ def test_anybody_follows_a_public_network_and_finds_its_own_state_forged(market:
     families = text_string_to_metric_families(get(market, name, "/metrics")[1])
     samples = {sample.name: sample for family in families for sample in family.samples if sample.value}
     assert samples["p2pledger_node_info"].labels["name"] == name
+    assert samples["p2pledger_state_bytes"].labels["table"] == samples["p2pledger_state_rows"].labels["table"]
     assert samples["p2pledger_state"].labels == {"state": "following"}
     assert (samples["p2pledger_final_height"].value, samples["p2pledger_transactions_total"].value) == (last, 3)
 

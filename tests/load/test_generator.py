@@ -4,16 +4,19 @@ What must hold: latency runs from when a trade was due, whoever was slow; nothin
 and what a client was told when its node went away is told again by the next.
 """
 
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, closing
+from dataclasses import replace
 from math import inf
+from pathlib import Path
 
 import pytest
 import trio
 import trio.testing
 
-from p2pledger.load.generator import Load, Outcome, Session, percentile
+from p2pledger.load.generator import Generator, Load, Outcome, Session, percentile
 from p2pledger.load.orders import Order
+from p2pledger.load.spool import PREPARATION_S, Spool
 from p2pledger.load.trades import Trade
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
@@ -149,6 +152,46 @@ async def test_busy_is_not_an_outcome_and_its_time_counts(autojump_clock: trio.t
     result = load.result()
     assert result.committed == 100
     assert min(result.latencies_s) >= 0.15
+
+
+async def test_an_order_that_met_a_full_block_is_sent_again(autojump_clock: trio.testing.MockClock) -> None:
+    def answer(ledger: FakeLedger, data: bytes) -> tuple[int, float | None]:
+        ledger.final[data] = Outcome(data, 1, 0 if data in ledger.final else Reason.BLOCK_FULL)
+        return 0, 0.1
+
+    load, _ = await play(answer, count=20)
+    assert (load.result().committed, load.result().rejected) == (20, {})
+    assert min(load.result().latencies_s) >= 0.2
+
+
+async def test_a_generator_holds_a_bounded_number_of_orders(autojump_clock: trio.testing.MockClock) -> None:
+    ledger, ended, held = FakeLedger(lambda ledger, data: (0, 0.1)), [], []
+
+    def source() -> Iterator[Order]:
+        for number, order in enumerate(orders(2_500)):
+            held.append(number - len(ended))
+            yield order
+
+    moments = (number // 100 / 10 for number in range(2_500))
+    load = Generator(
+        source(), moments=moments, count=2_500, nodes=1, gateways=1, connect=ledger.connect, signed_ahead=0
+    )
+    load.on_final = lambda order, code: ended.append(code)
+    async with trio.open_nursery() as ledger.nursery:
+        await load.run()
+    assert (len(ended), load.flights) == (2_500, {})
+    assert max(held) <= 1_300
+
+
+@pytest.mark.parametrize(("seconds", "prepared"), [(1e6, 128), (0.0, 1_000)])
+async def test_a_spool_keeps_the_order_and_signs_the_rest_evenly(tmp_path: Path, seconds: float, prepared: int) -> None:
+    wanted, signed = [replace(order, more=(order.trade,) * (order.id[-1] % 3)) for order in orders(1_000)], []
+    with closing(Spool((signed.append(order) or order for order in wanted), 1_000, tmp_path)) as spool:
+        await spool.prepare(seconds, ahead=100, cpu_s=lambda: len(signed) * PREPARATION_S / 100)
+        assert len(signed) == prepared
+        taken = [next(spool) for _ in range(550)]
+        assert len(signed) == pytest.approx((prepared + 1_000) / 2, abs=1)
+        assert [*taken, *spool] == wanted
 
 
 async def test_refusals_are_counted_by_their_reason(autojump_clock: trio.testing.MockClock) -> None:

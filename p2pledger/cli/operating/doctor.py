@@ -34,7 +34,7 @@ def doctor(
     from p2pledger.verification.headroom import headroom_checks
     from p2pledger.verification.machine import check_machine
     from p2pledger.verification.region_loss import region_check
-    from p2pledger.verification.rules_advice import rules_check
+    from p2pledger.verification.rules_advice import retention_check, rules_check
 
     checks = check_machine((directory or Path()).absolute())
     if directory is None and network is None:
@@ -43,6 +43,8 @@ def doctor(
     checks += headroom_checks(directory)
     if rules := rules_check(directory):
         checks.append(rules)
+    if retention := retention_check(directory):
+        checks.append(retention)
     if regions := region_check(directory, network):
         checks.append(regions)
     if as_json:
