@@ -22,13 +22,10 @@ from p2pledger.primitives.responses.history import (
     turns_needed,
 )
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, Settled
-from p2pledger.primitives.text.dates import DAY_MS
 
 _T = TypeVar("_T")
 PATIENCE_S: Final = 15.0
 """For an index that is starting, or has not reached the last retirement."""
-_SHORTEST_DAY_MS: Final = DAY_MS - 3_600_000
-"""A business day of retention lasts at least this long, also when the clocks change."""
 _PAUSE_S: Final = 0.1
 _MAX_PARTS: Final = 4_096
 NO_ANSWER: Final = ("no_index", "cannot_connect")
@@ -95,11 +92,9 @@ async def settled_at(client: Questions, answer: Viewed[Settled], skip: int) -> V
     height, last = answer.statement.height, await retirement_of(client)
     if not 0 < height < last.height:
         return answer
-    age_ms = last.time_ms  # A pruned block counts as old.
-    with suppress(RequestFailed):
-        age_ms -= Block.decode((await client.block(height)).block).header.time_ms
-    if age_ms < _SHORTEST_DAY_MS:
-        return answer
+    with suppress(RequestFailed):  # A pruned block counts as old.
+        if Block.decode((await client.block(height)).block).header.time_ms > last.until_ms:
+            return answer
     try:
         async with history_of(client, height) as past:
             past.of = await past.moment(height)
@@ -107,8 +102,6 @@ async def settled_at(client: Questions, answer: Viewed[Settled], skip: int) -> V
     except RequestFailed as error:
         if error.code not in NO_ANSWER:
             raise
-        if age_ms < last.days * _SHORTEST_DAY_MS:
-            return answer
         what = f"the records that settled at height {height} may have retired"
         raise RequestFailed(what, why=error.what, hint="Ask a node with an index", code="retired") from None
 

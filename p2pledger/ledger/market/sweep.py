@@ -97,7 +97,10 @@ def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True)
     retired = sorted(run.retired)
     books.put(Sweep, _SWEEP, plan)
     if retired:
-        books.put(RetiredRoot, RetiredRoot.key(), RetiredRoot(place.height, len(retired), core.merkle_root(retired)))
+        last = books.row(RetiredRoot, RetiredRoot.key())
+        until_ms = max(run.until_ms, 0 if last is None else last.until_ms)
+        root = RetiredRoot(place.height, len(retired), core.merkle_root(retired), until_ms)
+        books.put(RetiredRoot, RetiredRoot.key(), root)
     books.post(branch)
     return Swept(run.spent, tuple(retired), tuple(run.faults), run.in_python)
 
@@ -124,7 +127,7 @@ class _Run:
     def __init__(self, branch: core.Branch, place: BlockContext, in_bulk: bool) -> None:
         self._branch, self._place, self._in_bulk = branch, place, in_bulk
         self._earliest_ms = 0
-        self.spent = self.in_python = 0
+        self.spent = self.in_python = self.until_ms = 0
         self.retired: list[bytes] = []
         self.faults: list[Fault] = []
 
@@ -140,7 +143,7 @@ class _Run:
             plan = replace(plan, started_ms=now_ms, before_ms=before_ms, earliest_ms=now_ms)
         started_ms, due_ms = plan.started_ms, list(plan.due_ms)
         number = next(number for number, time_ms in enumerate(due_ms) if time_ms <= started_ms)
-        self._earliest_ms = plan.earliest_ms
+        self._earliest_ms, self.until_ms = plan.earliest_ms, max(self.until_ms, plan.before_ms)
         after = self._walk(RETENTIONS[number], plan.after, plan.before_ms)
         if after is not None:
             return replace(plan, earliest_ms=self._earliest_ms, after=after)

@@ -215,11 +215,11 @@ class OutcomesAnswer(Reply):
 @dataclass(frozen=True, slots=True)
 class Retirement:
     """The retention period in business days (0: for ever), the last block that retired records (0: none), and the time
-    of the newest block."""
+    up to which records that finished may have retired."""
 
     days: int
     height: int
-    time_ms: int
+    until_ms: int
 
 
 @dataclass(frozen=True, slots=True)

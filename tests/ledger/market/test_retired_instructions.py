@@ -67,7 +67,8 @@ def test_both_halves_leave_when_their_period_ends_and_the_block_commits_to_them(
     [retired] = [outcome.due.swept.retired for outcome in world.pass_days(2 / 24) if outcome.due.swept.retired]
     assert list(retired) == before
     assert len(before) == 2 + 2 + 4
-    assert world.row(RetiredRoot, RetiredRoot.key()) == RetiredRoot(world.height, 8, core.merkle_root(before))
+    root = world.row(RetiredRoot, RetiredRoot.key())
+    assert (root.height, root.count, root.root) == (world.height, 8, core.merkle_root(before))
     assert is_clean(world)
     for operation in (settle(sale.id, "alice"), Cancel(purchase.id, ALICE), affirm(sale, "alice")):
         world.refuse("retired", operation, "alice")
@@ -280,3 +281,16 @@ def test_a_fault_leaves_its_row_and_the_pass_goes_on(monkeypatch):
     [outcome] = world.pass_days(0)
     assert [fault.item for fault in outcome.faults] == ["retention of InstructionRow"] * 2
     assert stays(world, sale.id)
+
+
+def test_the_time_up_to_which_records_have_retired_survives_a_longer_period():
+    world = founded(retention_days=1)
+    sale, _ = traded(world)
+    settled_ms = world.row(InstructionRow, sale.id).final.time_ms
+    world.pass_days(2)
+    world.set_parameters(retention_days=20)
+    world.pass_days(35)  # The identifiers leave the window, which is a retirement too.
+    assert settled_ms <= world.row(RetiredRoot, RetiredRoot.key()).until_ms
+    world.set_parameters(retention_days=3_000)
+    world.pass_days(35)
+    assert settled_ms <= world.row(RetiredRoot, RetiredRoot.key()).until_ms < world.place.time_ms

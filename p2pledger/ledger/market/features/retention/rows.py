@@ -43,7 +43,10 @@ class Sighting(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RetiredRoot(PartRow):
-    """The latest block that retired rows, their number, and the Merkle root (RFC 9162) over their sorted leaves."""
+    """The latest block that retired rows, their number, and the Merkle root (RFC 9162) over their sorted leaves.
+
+    No record that finished after ``until_ms`` has retired, whatever the retention period was.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 64
@@ -51,6 +54,7 @@ class RetiredRoot(PartRow):
     height: int
     count: int
     root: bytes
+    until_ms: int
 
 
 @dataclass(frozen=True, slots=True)

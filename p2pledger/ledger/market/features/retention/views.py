@@ -18,8 +18,8 @@ MAY_HAVE_RETIRED: Final = f". It may have retired from the state: {_ASK}"
 
 def retirement(read: Reading, fields: Fields) -> Retirement:
     """For how many business days finished records stay in the state, and the last block that retired some."""
-    last = read.books.row(RetiredRoot, RetiredRoot.key())
-    return Retirement(parameters_in_force(read.version).retention_days, last.height if last else 0, read.place.time_ms)
+    last = read.books.row(RetiredRoot, RetiredRoot.key()) or RetiredRoot(0, 0, b"", 0)
+    return Retirement(parameters_in_force(read.version).retention_days, last.height, last.until_ms)
 
 
 def explained(refusal: NoView, books: Books, arguments: tuple[Value, ...]) -> NoView:
