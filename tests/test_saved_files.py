@@ -105,6 +105,7 @@ READ_THEMSELVES = {
     "bench/core.py": "/proc",
     "bench/machine.py": "/proc",
     "cluster/directory.py": "/proc",
+    "server/resources.py": "/proc and /sys",
     "web/launcher.py": "the address of the explorer, which only a cluster writes",
 }
 """Who reads texts in another way, and which."""
