@@ -27,6 +27,8 @@ STANDING = {
 
 DELETED_WHEN_FINISHED = {
     "accounts": "Encumbrance",
+    "parties": "Flagging Merging",
+    "instruments": "Counting",
     "governance": "PendingRow TimerRow HeightRow",
     "recovery": "GuardiansChange",
     "drafts": "DraftRow AccountDraft OpenDrafts",
