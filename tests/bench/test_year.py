@@ -56,11 +56,13 @@ def test_after_the_duplicate_window_only_prices_and_coupons_grow(tmp_path):
     plan = Plan(days=12, trades=30, retention_days=1, duplicate_window_days=1, measure_every=99, runs=1)
     results = measure_year(plan, tmp_path, Silent())
     assert [check["faults"] for check in results.summary["checks"]] == [""] * 8
-    *_, before, after = results.runs()
+    *_, before, after = days = list(results.runs())
+    assert {(day["entered_in_bulk_share"], day["gross_in_bulk_share"]) for day in days} == {(1, 1)}
     assert (before["day"], results.summary["compared_day"]) == (11, 11)
 
     added = {name: rows - before["tables"].get(name, [0])[0] for name, (rows, _) in after["tables"].items()}
-    assert {added[name] for name in ("instructions", "legs", "affirmations", "netting", "repos", "fails")} == {0}
+    of_trades = ("instructions", "legs", "affirmations", "netting", "repos", "fails")
+    assert {rows for name, rows in added.items() if name.startswith(of_trades)} == {0}
     assert sum(added.values()) < 100, added  # 50 prices, and a coupon for 17 holders
     assert after["tables"]["instructions"][1] < 1.01 * before["tables"]["instructions"][1]
     assert set(after["views"]) == set(VIEWS)

@@ -7,7 +7,7 @@ obeys its effects, and moves the clock from one timer to the next.
 from __future__ import annotations
 
 import time
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,10 +21,10 @@ from p2pledger.bench.year.worker import memory_bytes
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
-from p2pledger.ledger.queries import rows
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.snapshot import export_chunks, import_chunks
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.ledger.state_size import table_sizes
+from p2pledger.ledger.tables import Holding
 from p2pledger.ledger.transition import Outcome
 from p2pledger.node.effects import Admitted, Compute, Halt, Log, Persist
 from p2pledger.node.node import Node
@@ -167,14 +167,12 @@ class Validator:
         return {(key[16:], key[:16]): (row.total, row.locked) for key, row in found}
 
     def tables(self) -> dict[str, tuple[int, int]]:
-        """Rows, and bytes of keys and values, by table. The table that features share is split by kind of row."""
-        counts, sizes = Counter[str](), Counter[str]()
-        for table in Table:
-            for key, value in rows(self._node.final_version, table):
-                name = f"shared {key[0]}" if table is Table.SHARED else table.name.lower()
-                counts[name] += 1
-                sizes[name] += len(key) + len(value)
-        return {name: (counts[name], sizes[name]) for name in counts}
+        """Rows, and bytes of keys and values, by table. A table with several kinds of rows is split by their number."""
+        return {
+            table.name.lower() + ("" if kind is None else f" {kind}"): (rows, size_bytes)
+            for table, kind, rows, size_bytes in table_sizes(self._node.final_version)
+            if rows
+        }
 
     def write_snapshot(self) -> int:
         """Return its size in bytes."""

@@ -26,7 +26,7 @@ class Question:
 
 
 def _least(shape: tuple[Any, ...]) -> Value:
-    kind, low = (*shape, 0)[:2]
+    kind, low = shape[0], shape[1] if shape[1:] else 0
     values: dict[str, Value] = {"number": low, "switch": False, "text": "-" * low, "bytes": bytes(low), "list": ()}
     return values.get(kind, b"")
 
@@ -51,7 +51,7 @@ class _Counted:
 
 def time_views(states: Sequence[tuple[Readable, BlockContext, Question]]) -> dict[str, list[Timed]]:
     """For each view, one measurement for each state."""
-    found = {}
+    found: dict[str, list[Timed]] = {}
     for name in ARGUMENTS:
         times_ms = best_ms([partial(_ask, name, *each) for each in states])
         found[name] = []
