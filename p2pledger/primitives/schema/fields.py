@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import field
 from enum import Enum, IntEnum, StrEnum
+from functools import cache
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, TypeAlias, TypeVar
 
@@ -328,6 +329,11 @@ def added_members(kind: type[Enum]) -> Mapping[str, int]:
     return _ADDED_MEMBERS.get(kind, {})
 
 
+@cache
+def _choice_shape(kind: type[IntEnum], last: int) -> Shape:
+    return ("number", int(min(kind)), int(max(member for member in kind if last < 0 or member <= last)))
+
+
 @dataclass(frozen=True, slots=True)
 class Choice(Field):
     """One member of an enumeration that counts without gaps; in operations from 0."""
@@ -348,7 +354,7 @@ class Choice(Field):
 
     @property
     def shape(self) -> Shape:
-        return ("number", int(min(self.kind)), int(max(self.members)))
+        return _choice_shape(self.kind, self.last)
 
     def encode(self, value: Any) -> Value:
         return int(value)
