@@ -43,6 +43,7 @@ from p2pledger.server.config import load_config
 from p2pledger.server.index.past import Past
 
 _INDEX_WITHIN_S: Final = 1_800.0
+_REPEATED_S: Final = 10.0
 
 
 async def check_first_trade(
@@ -56,7 +57,7 @@ async def check_first_trade(
         progress.say(f"checking: {what}")
         fault, first_s = await _timed(check)
         again_s = None
-        if twice and not fault:
+        if twice and not fault and first_s < _REPEATED_S:
             fault, again_s = await _timed(check)
         found.append({"check": what, "first_s": first_s, "again_s": again_s, "correct": not fault, "faults": fault})
 
