@@ -59,7 +59,7 @@ _HOLIDAYS: Final = tuple(
     for year in range(2101, 2113)
     for day in ((1, 1), (1, 6), (5, 1), (10, 3), (12, 25))
 )
-_CLOSURE_ANNOUNCED: Final = 6
+_CLOSURE_ANNOUNCED: Final = 2
 """On this day both markets close the next one at short notice."""
 _HOUR_MS: Final = 3_600_000
 

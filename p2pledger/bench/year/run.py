@@ -127,7 +127,7 @@ class _Year:
             "index_mib": index_bytes / _MIB,
             "generator_mib": memory_bytes() / _MIB,
             "state_rows": sum(count for count, _ in tables.values()),
-            "state_mib": sum(size for _, size in tables.values()) / _MIB,
+            "state_mib": validator.call(Validator.tree_bytes) / _MIB,
             "tables": tables,
             "store_disk_mib": sum(disk.values()) / _MIB,
             "index_disk_mib": index_disk / _MIB,

@@ -101,7 +101,13 @@ def year_plots(results: Results, runs: Sequence[_Day]) -> Iterator[str]:
             part = f" ({at // _LINES_PER_PLOT + 1})" if len(lines) > _LINES_PER_PLOT else ""
             yield plot(title + part, "business day", unit, lines[at : at + _LINES_PER_PLOT], log_y=True)
 
-    yield by_day("Resident memory", "MiB", validator="validator_mib", index="index_mib", generator="generator_mib")
+    memory = {
+        "validator": "validator_mib",
+        "its_state": "state_mib",
+        "index": "index_mib",
+        "generator": "generator_mib",
+    }
+    yield by_day("Resident memory", "MiB", log_y=False, **memory)
     yield by_day("Disk", "MiB", store="store_disk_mib", index="index_disk_mib", one_snapshot="snapshot_mib")
     yield by_day("Execution of a block", "ms", log_y=True, median="block_median_ms", longest="block_longest_ms")
     yield by_day(

@@ -18,12 +18,12 @@ from p2pledger.bench.year.books import Position
 from p2pledger.bench.year.timing import Timed
 from p2pledger.bench.year.views import Question, time_views
 from p2pledger.bench.year.worker import memory_bytes
+from p2pledger.ledger import state_size
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.snapshot import export_chunks, import_chunks
-from p2pledger.ledger.state_size import table_sizes
 from p2pledger.ledger.tables import Holding
 from p2pledger.ledger.transition import Outcome
 from p2pledger.node.effects import Admitted, Compute, Halt, Log, Persist
@@ -162,6 +162,10 @@ class Validator:
         """Resident bytes now, and at their peak."""
         return memory_bytes(), memory_bytes(peak=True)
 
+    def tree_bytes(self) -> int:
+        """The memory of the final state, from its rows: keys, values and the tree above them."""
+        return state_size.memory_bytes(self._node.final_version)
+
     def holdings(self) -> dict[Position, tuple[int, int]]:
         found = Books(self._node.final_version).rows(Holding)
         return {(key[16:], key[:16]): (row.total, row.locked) for key, row in found}
@@ -170,7 +174,7 @@ class Validator:
         """Rows, and bytes of keys and values, by table. A table with several kinds of rows is split by their number."""
         return {
             table.name.lower() + ("" if kind is None else f" {kind}"): (rows, size_bytes)
-            for table, kind, rows, size_bytes in table_sizes(self._node.final_version)
+            for table, kind, rows, size_bytes in state_size.table_sizes(self._node.final_version)
             if rows
         }
 
