@@ -18,7 +18,6 @@ HEAVY_MODULES = [
     "msgpack",
     "hypothesis",
     "starlette",
-    "hypercorn",
     "rich",
     "ssl",
 ]

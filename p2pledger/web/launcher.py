@@ -29,14 +29,14 @@ _PAUSE_S: Final = 1.0
 
 
 def is_installed() -> bool:
-    return find_spec("starlette") is not None and find_spec("hypercorn") is not None
+    return find_spec("starlette") is not None
 
 
 def require_installed() -> None:
     """InvalidInput ``missing_extra``."""
     if not is_installed():
-        hint = "Install them in a clone with: pip install '.[api]'"
-        raise InvalidInput("the explorer needs starlette and hypercorn", hint=hint, code="missing_extra")
+        hint = "Install it in a clone with: pip install '.[api]'"
+        raise InvalidInput("the explorer needs starlette", hint=hint, code="missing_extra")
 
 
 def folder_of(directory: Path, node: str = "") -> Path:

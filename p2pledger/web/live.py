@@ -35,8 +35,6 @@ __all__ = ["Live"]
 MOST_STREAMS: Final = 256
 _LOOK_EVERY_S: Final = 0.1
 _HEARTBEAT_S: Final = 15.0
-_STALLED_S: Final = 300.0
-"""A reader who takes nothing for so long loses his stream, and resumes like any other."""
 _BLOCKS: Final = 200
 """Most blocks that are read together."""
 _EVENTS: Final = 1_000
@@ -70,7 +68,6 @@ class _Stream(Response):
             nursery.cancel_scope.cancel()
 
         async def write(text: str) -> None:
-            nursery.cancel_scope.deadline = trio.current_time() + _STALLED_S
             await send({"type": "http.response.body", "body": text.encode(), "more_body": bool(text)})
 
         await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import socket
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import trio
-from hypercorn.config import Config
-from hypercorn.trio import serve as hypercorn
 
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.web.app import application
+from p2pledger.web.connections import serve_http
 from p2pledger.web.draft_store import Tray
 from p2pledger.web.guard import Reach
 from p2pledger.web.live import Live
@@ -42,30 +40,28 @@ async def serve(
 ) -> None:
     """``directory``: of the node. ``listening`` is told the address; it ends in good order when ``ended`` returns."""
     reach = reach or Reach()
-    config = Config()
-    config.bind = [f"fd://{listener.detach()}"]
-    config.errorlog = logging.getLogger("p2pledger.web")
-    config.include_server_header = False
-    shelf = await _opened(directory, reach)
+    try:
+        shelf = await _opened(directory, reach)
+    except BaseException:
+        listener.close()
+        raise
     await trio.to_thread.run_sync(shelf.catch_up, _CAUGHT_UP_WITHIN_S)
     live, desk = Live(shelf), Desk(directory)
     tray = Tray(directory / DRAFTS_FOLDER)
-    app: Any = application(shelf, desk, tray, live, reach, at_once=_AT_ONCE)
+    app = application(shelf, desk, tray, live, reach, at_once=_AT_ONCE)
 
     async def trigger() -> None:
         await ended()
         live.end()
 
-    async def run(*, task_status: trio.TaskStatus[list[str]]) -> None:
-        await hypercorn(app, config, shutdown_trigger=trigger, task_status=task_status)
-        nursery.cancel_scope.cancel()
-
+    host, port = listener.getsockname()[:2]
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(live.run)
             nursery.start_soon(desk.run)
-            [address] = await nursery.start(run)
-            listening(address + reach.prefix)
+            listening(f"http://{f'[{host}]' if ':' in host else host}:{port}{reach.prefix}")
+            await serve_http(app, listener, trigger)
+            nursery.cancel_scope.cancel()
     finally:
         shelf.close()
 
