@@ -68,9 +68,9 @@ def export(
     party: PartyOption = "",
     form: Annotated[FileFormat, typer.Option("--format", help="Of the files.")] = FileFormat.PARQUET,
     out: Annotated[
-        str,
-        typer.Option("--out", metavar="PATH", help="The folder, or with --follow s3://BUCKET/PREFIX."),
-    ] = "export",
+        Any,  # A text or a Path. Parsing it as a Path would drop a slash of s3://.
+        typer.Option("--out", parser=str, metavar="PATH", help="The folder, or with --follow s3://BUCKET/PREFIX."),
+    ] = Path("export"),
     proofs: Annotated[
         bool, typer.Option("--proofs", help="Prove each row of the register, for verify --export.")
     ] = False,
