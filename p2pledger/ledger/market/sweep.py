@@ -127,6 +127,7 @@ class _Run:
     def __init__(self, branch: core.Branch, place: BlockContext, in_bulk: bool) -> None:
         self._branch, self._place, self._in_bulk = branch, place, in_bulk
         self._earliest_ms = 0
+        self._written: set[tuple[Table, bytes]] = set()
         self.spent = self.in_python = self.until_ms = 0
         self.retired: list[bytes] = []
         self.faults: list[Fault] = []
@@ -218,9 +219,12 @@ class _Run:
         return books, cost
 
     def _post(self, books: Books) -> None:
+        """A row that this sweep wrote gets no leaf: the index rebuilds the leaves from the parent block's state."""
         for (table, key), data in _writes(books).items():
             is_record = table is not Table.SHARED or key[0] not in _BOOKKEEPING
-            if data is None and is_record and (value := self._branch.get(table, key)) is not None:
+            if data is not None:
+                self._written.add((table, key))
+            elif is_record and (table, key) not in self._written and (value := self._branch.get(table, key)):
                 self.retired.append(leaf_of(table, key, value))
         books.post(self._branch)
 

@@ -187,6 +187,9 @@ class World:
             assert writers(result, columns) == writers(witness, columns)
         assert self.due_may_refuse or not result.due.dropped, result.due.dropped
         assert self.may_fault or not result.faults, result.faults[0].traceback
+        for leaf in result.due.swept.retired:  # The index rebuilds the leaves from the parent's state.
+            end = 1 + Table(leaf[0]).key_width
+            assert self.version.get(leaf[0], leaf[1:end]) == leaf[end:]
         self.version = result.version
         if self.checked:
             assert check_conservation(self.version) == []
