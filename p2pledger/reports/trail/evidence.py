@@ -43,6 +43,7 @@ class Candidates:
 def select_evidence(block: Candidates, subject: Subject, read: Reading) -> Evidence | None:
     """Return None if nothing in the block concerns the subject, or nothing that the reader may see."""
     before, after = Books(block.before), Books(block.after)
+    subject = subject.within(before, after)
     changed = {
         place
         for place in block.changed
@@ -66,10 +67,14 @@ def select_evidence(block: Candidates, subject: Subject, read: Reading) -> Evide
 def _may_read(read: Reading, block: Candidates, table: Table, key: bytes) -> bool:
     if read.scope.reads_all:
         return True
-    # An instruction that has retired by the end of the period is judged as this block saw it.
-    for state in (read.version, block.after, block.before) if table in OF_INSTRUCTIONS else ():
+    # An instruction that has retired by the end of the period is judged as this block saw it. Another one may have
+    # its identifier by then, with a later trade date.
+    own = None
+    if table in OF_INSTRUCTIONS:
+        own = Books(block.after).row(InstructionRow, key[:32]) or Books(block.before).row(InstructionRow, key[:32])
+    for state in (read.version, block.after, block.before) if own else ():
         then = read if state is read.version else Reading(state, read.place, read.reader, read.scope)
-        if row := then.books.row(InstructionRow, key[:32]):
+        if own and (row := then.books.row(InstructionRow, key[:32])) and row.trade_day == own.trade_day:
             if table is Table.LEGS:
                 legs = legs_of(then.books, key[:32])
                 is_whole = len(legs) >= row.legs_there  # Else fees cannot be told from other legs.

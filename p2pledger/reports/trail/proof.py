@@ -50,6 +50,7 @@ from p2pledger.reports.trail.steps import Evidence, Executed, Step, Witness, ste
 from p2pledger.reports.trail.subject import BOOKKEEPING, KINDS, Subject, subject_of
 from p2pledger.reports.trail.trees import NotRebuilt, Trees
 from p2pledger.server.index.past import Past
+from p2pledger.server.index.retired import retirement_of
 
 __all__ = [
     "ProvedTrail",
@@ -144,6 +145,8 @@ def proved_period(past: Past, read: Reading, subject: Subject, after: int = 0) -
     if subject.last_height:
         read = reading_at(past, subject.last_height, read.scope)
     after = min(after, read.place.height)
+    for mark in subject.marks if subject.kind == "instruction" else ():  # An earlier trade may have had its identifier.
+        after = max([after, *retirement_of(past.index, (Table.INSTRUCTIONS, mark), read.place.height)])
     if subject.kind == "instruction" and is_indexed(past, subject, after):
         after = min(marked_heights(past.index, subject, after, read.place.height), default=after + 1) - 1
     return read, after

@@ -44,7 +44,8 @@ class Subject:
     and its successors.
 
     ``holdings``: the keys of those that an instruction moves. ``entry_height``: when the first of its
-    instructions entered. ``last_height``: the last state that has it, if it has retired; else 0.
+    instructions entered. ``last_height``: the last state that has it, if it has retired; else 0. ``trade_day``
+    tells its instructions from others that had their identifiers before or after the duplicate window.
     """
 
     kind: str
@@ -53,6 +54,14 @@ class Subject:
     holdings: frozenset[bytes] = frozenset()
     entry_height: int = field(default=0, compare=False)
     last_height: int = field(default=0, compare=False)
+    trade_day: int | None = field(default=None, compare=False)
+
+    def within(self, before: Books, after: Books) -> Subject:
+        """Return the subject without the marks that name another trade in a block."""
+        if self.trade_day is None:
+            return self
+        rows = ((mark, after.row(InstructionRow, mark) or before.row(InstructionRow, mark)) for mark in self.marks)
+        return replace(self, marks=tuple(mark for mark, row in rows if row is None or row.trade_day == self.trade_day))
 
     def is_in(self, *parts: bytes | None) -> bool:
         """Whether any of these bytes name it."""
@@ -85,7 +94,8 @@ def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
     legs = [leg for each in family for leg in legs_of(books, each)]
     moved = frozenset(holding_key(leg.asset, side) for leg in legs for side in (leg.giver, leg.taker))
     pairs = [pair for each in family if (pair := principal_of(books, each)[1].pair)]
-    return Subject(kind, row.reference or key.hex(), (*family, *pairs), moved, row.entry.height)
+    name = row.reference or key.hex()
+    return Subject(kind, name, (*family, *pairs), moved, row.entry.height, trade_day=row.trade_day)
 
 
 def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = None) -> Subject:

@@ -23,7 +23,7 @@ from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.history import MAX_PART_ROWS, RetiredPart, encode_record_proof, turns_needed
 from p2pledger.server.index.past import Past
-from p2pledger.server.index.retired import belongs, record_named, retired_at
+from p2pledger.server.index.retired import belongs, record_named, retired_at, trade_day_at
 
 _MAX_HEADERS: Final = 1_000
 """Blocks above a retirement among which a finalisation is looked for."""
@@ -85,16 +85,24 @@ def _parts(past: Past, scope: Reader, place: marks.Place, heights: range) -> Ite
     if place[0] == Table.INSTRUCTIONS:  # Legs may leave before their instruction, or after it.
         all_heights.update(at for name in names for _, at, _ in past.index.marks(name[:8]))
     for height in sorted(all_heights):
+        current = _same_trade(past, names, read, height - 1) if place[0] == Table.INSTRUCTIONS else names
         wanted = [
             at
             for at, (table, key) in enumerate(retired_at(past.index, height))
-            if any(belongs(key, name) for name in names) and not marks.is_bookkeeping(table, key)
+            if any(belongs(key, name) for name in current) and not marks.is_bookkeeping(table, key)
             if scope.reads_all
             or (table, key) == place
-            or (place[0] == Table.INSTRUCTIONS and _is_own(table, key, names))
+            or (place[0] == Table.INSTRUCTIONS and _is_own(table, key, current))
         ]
         for start in range(0, len(wanted), MAX_PART_ROWS):
             yield height, wanted[start : start + MAX_PART_ROWS]
+
+
+def _same_trade(past: Past, names: list[bytes], read: Reading, height: int) -> list[bytes]:
+    """Return the names that mean the same instruction at a height as in ``read``."""
+    keys = {name: name.ljust(Table.INSTRUCTIONS.key_width, b"\0") for name in names}
+    day = require_instruction(read.books, keys[names[0]]).trade_day
+    return [name for name, key in keys.items() if trade_day_at(past.index, key, height) == day]
 
 
 def _is_own(table: int, key: bytes, names: list[bytes]) -> bool:

@@ -62,6 +62,17 @@ def retirement_of(index: IndexReader, place: marks.Place, height: int) -> range:
     return range(0)
 
 
+def trade_day_at(index: IndexReader, key: bytes, height: int) -> int | None:
+    """Return the trade date of the instruction that has, or last had, an identifier at a height.
+
+    After the duplicate window an identifier can be used again, but only with a later trade date.
+    """
+    row = index.row(Table.INSTRUCTIONS, key, height)
+    if row is None and (heights := retirement_of(index, (Table.INSTRUCTIONS, key), height)):
+        row = index.row(Table.INSTRUCTIONS, key, heights[-1] - 1)
+    return None if row is None else InstructionRow.decode(row).trade_day
+
+
 def retired_at(index: IndexReader, height: int) -> list[marks.Place]:
     """Return the rows that a block retired, in the order of its commitment."""
     return list(marks.decode_retirement(data)[1]) if (data := index.retirement(height)) else []
