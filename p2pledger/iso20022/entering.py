@@ -46,7 +46,6 @@ _CODES: Final[Mapping[int, str]] = {
     Reason.BAD_VALUE_DATE: "DDAT",
     Reason.BEFORE_WINDOW: "DTRD",
     Reason.LATE: "LATE",
-    Reason.BEFORE_WINDOW: "DTRD",
     Reason.UNKNOWN_ACCOUNT: "SAFE",
     Reason.UNAUTHORISED: "SAFE",
     Reason.SELF_TRADE: "ICAG",
