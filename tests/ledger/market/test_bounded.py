@@ -207,6 +207,17 @@ def test_nobody_slips_past_a_limit_while_holders_are_counted(short_pages: None) 
     assert not [*world.books.rows(HolderSum), *world.books.rows(Counting)]
 
 
+def test_a_transaction_that_would_wait_for_its_own_count_is_refused_by_name(short_pages: None) -> None:
+    """A client sends it again after ``block_full``, with the same result until it expires."""
+    world = founded(due_per_block=1)
+    with_pool(world)
+    limit = SetHolderRules(CSDC, BOND, most_holders=9)
+    world.refuse("holder_limit", [limit, Transfer(ALICE, BOB, BOND, 1)], "csdc", "alice")
+    world.do(limit, "csdc")
+    house.run(world, 0)
+    world.refuse("holder_limit", [SetHolderRules(CSDC, BOND), limit], "csdc")
+
+
 def test_a_registered_account_trades_before_its_sums_have_merged(short_pages: None) -> None:
     world = founded(due_per_block=1)
     other = world.open("alice", "other")

@@ -202,6 +202,13 @@ def count_next(books: Books, asset: bytes, row: Counting, limit: int | None) -> 
     return has_more
 
 
+def until_counted(books: Books, asset: bytes) -> Refused:
+    """Return the refusal of what must wait for a count. A transaction that began the count would wait for ever."""
+    if (Counting.table, Counting.key(asset)) in books.written():
+        return Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, "needs a separate transaction"))
+    return Refused(Reason.BLOCK_FULL, rule=rule_name(asset, "holders are being counted"))
+
+
 def _is_coming(row: HolderSum) -> int:
     return int(row.amount == 0 and row.promised > 0)
 
@@ -221,7 +228,7 @@ def judge(
     if holder_of(books, require_asset(books, asset).issuer) == holder:
         return
     if (rules.most_holders or rules.most_share_ppm) and require_asset(books, asset).flags & AssetFlag.COUNTING.value:
-        raise Refused(Reason.BLOCK_FULL, rule=rule_name(asset, "holders are being counted"))
+        raise until_counted(books, asset)
     present = sum_of(books, asset, holder)
     if rules.most_holders and present == _NOTHING:
         count = holder_count(books, asset)

@@ -9,7 +9,15 @@ from typing import Any, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.claims import HolderRules
-from p2pledger.ledger.market.conditions.holders import MOST_COUNTED, Counting, HolderSum, count_next, put_sum, recount
+from p2pledger.ledger.market.conditions.holders import (
+    MOST_COUNTED,
+    Counting,
+    HolderSum,
+    count_next,
+    put_sum,
+    recount,
+    until_counted,
+)
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
@@ -58,7 +66,7 @@ class SetHolderRulesRule:
             return
         if present is None and place.has(Gate.PAGED_HOLDER_COUNTS):
             if books.row(Counting, Counting.key(asset)) is not None:
-                raise Refused(Reason.BLOCK_FULL)
+                raise until_counted(books, asset)
             set_asset_flag(books, asset, AssetFlag.HOLDERS, True)
             _count(books, place, asset, Counting())
         elif present is None:
