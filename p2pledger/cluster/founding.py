@@ -39,6 +39,11 @@ _HEAD: Final = {"name": str, "time_ms": int, "profile": str, "engine": str, "rul
 _MONEY: Final = 10**9
 _STAKE: Final = 10**6
 _MOST_NAMED: Final = 5
+_MIN_TRANSACTION_BYTES: Final = 512
+_MIN_REPLAY_WINDOW: Final = 8
+_MIN_TIMEOUT_CAP_MS: Final = 100
+_MAX_DIFFICULTY: Final = 2**40
+_MAX_AHEAD_MS: Final = 3_600_000
 
 
 @dataclass(frozen=True)
@@ -188,6 +193,33 @@ class Founding:
             for card in self.members
             if not all(has_signed(bytes.fromhex(key)) for key in (card.member_key, card.node_key) if key)
         ]
+
+    def risks(self, now_ms: int) -> list[str]:
+        """Return a sentence for each setting that could leave the network unable to make blocks or to vote."""
+        given = self.parameters
+        least_cap_ms = max(_MIN_TIMEOUT_CAP_MS, 2 * given.block_interval_ms)
+        checks = (
+            (
+                given.max_transaction_bytes < _MIN_TRANSACTION_BYTES,
+                f"max_transaction_bytes is below {_MIN_TRANSACTION_BYTES}, so a proposal may not fit",
+            ),
+            (
+                given.replay_window < _MIN_REPLAY_WINDOW,
+                f"replay_window is below {_MIN_REPLAY_WINDOW}, so transactions may expire before they are ordered",
+            ),
+            (given.lane_bytes < given.max_batch_bytes, "lane_bytes is below max_batch_bytes, so a batch may not fit"),
+            (
+                self.engine == "simplex" and given.view_timeout_cap_ms < least_cap_ms,
+                f"view_timeout_cap_ms is below {least_cap_ms}, so every view may end before its block",
+            ),
+            (
+                self.engine == "pow" and given.initial_difficulty > _MAX_DIFFICULTY,
+                "initial_difficulty is above 2^40, so the first block may never be found",
+            ),
+            (self.money < given.least_fee * 2, "money does not pay the fees of a proposal and a vote"),
+            (self.time_ms > now_ms + _MAX_AHEAD_MS, "time_ms lies in the future, and no block is made before it"),
+        )
+        return [sentence for applies, sentence in checks if applies]
 
     def differences(self, other: Founding) -> list[str]:
         """How this one differs from the other, field by field."""

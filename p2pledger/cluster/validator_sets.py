@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+from p2pledger.api.client import Client
 from p2pledger.cluster.remote import Remote, table_rows
 from p2pledger.ledger.tables import Table, ValidatorsRow
 from p2pledger.node.epochs import Epochs
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 
 
 async def validator_sets(remote: Remote, node: str) -> tuple[int, int, list[tuple[int, Validators]], set[bytes]]:
     """Height, epoch of the next block, [(first epoch, its validators)] from the present one on, keys found guilty."""
     async with remote.connect(node=node) as client:
-        height, tables = await table_rows(client, (Table.VALIDATORS, Table.EVIDENCE))
-    epoch = Epochs(remote.consortium.genesis).after(height)
+        return await sets_of(client, remote.consortium.genesis)
+
+
+async def sets_of(client: Client, genesis: Genesis) -> tuple[int, int, list[tuple[int, Validators]], set[bytes]]:
+    """As ``validator_sets``, over an open connection."""
+    height, tables = await table_rows(client, (Table.VALIDATORS, Table.EVIDENCE))
+    epoch = Epochs(genesis).after(height)
     sets: list[tuple[int, Validators]] = []
     for key, data in sorted(tables[Table.VALIDATORS].items()):
         first = int.from_bytes(key, "big")

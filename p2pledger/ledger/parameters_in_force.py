@@ -100,6 +100,7 @@ _RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
         "latency_band_ms": (1, 600_000),
         "retention_days": (0, MAX_RETENTION_DAYS),
         "duplicate_window_days": (0, MAX_RETENTION_DAYS),
+        "voted_powers": (0, 1),
     }
 )
 CHANGEABLE: Final = tuple(_RANGES)

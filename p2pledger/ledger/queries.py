@@ -39,7 +39,7 @@ from p2pledger.ledger.tables import (
     replay_key,
     validators_key,
 )
-from p2pledger.primitives.chain.parameters import OF_RETENTION, Parameters
+from p2pledger.primitives.chain.parameters import OPTIONAL_NAMES, Parameters
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
 
@@ -157,7 +157,7 @@ def parameters_of(version: Readable) -> Parameters:
     values = []
     for number, name in enumerate(Parameters.__dataclass_fields__, 1):
         row = version.get(Table.PARAMETERS, parameter_key(number))
-        assert row is not None or name in OF_RETENTION, f"the state is broken: parameter {number} is missing"
+        assert row is not None or name in OPTIONAL_NAMES, f"the state is broken: parameter {number} is missing"
         values.append(0 if row is None else ParameterRow.decode(row).value)
     return Parameters(*values)
 

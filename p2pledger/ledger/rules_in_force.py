@@ -147,4 +147,8 @@ class ActivateRulesRule:
         validators = books.validators_in_force(present)
         if approving_weight(operation.approvals, message, validators) < validators.quorum:
             raise Refused(Reason.TOO_FEW_APPROVALS)
+        self.apply(books, operation, place)
+
+    def apply(self, books: Books, operation: ActivateRules, place: BlockContext) -> None:
+        """Make the change that a quorum has approved."""
         books.put(RulesRow, operation.version.to_bytes(4, "big"), RulesRow(operation.epoch))

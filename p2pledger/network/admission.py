@@ -30,6 +30,7 @@ __all__ = ["Admission"]
 
 _MOST_SEARCHED: Final = 1_024
 """Members of the genesis whose present keys are looked at for a session that does not bear its member's name."""
+_MAX_CALLERS: Final = 1_024
 
 
 class Admission:
@@ -54,6 +55,8 @@ class Admission:
                 self._first_keys.setdefault(key, []).append(self._founders[member.name])
         producers = {stake.key: "" for stake in genesis.stakes} | {seat.key: seat.name for seat in genesis.validators}
         self._producers = producers if self._profile == "private" else {}
+        self._refused: dict[bytes, None] = {}
+        """The keys that were refused last, oldest first."""
 
     @property
     def is_open(self) -> bool:
@@ -62,6 +65,19 @@ class Admission:
 
     def judge(self, identity: Identity) -> tuple[str, str] | None:
         """None if this identity is welcome, else the code and the sentence of a refusal."""
+        refusal = self._refusal(identity)
+        if refusal is not None:
+            self._refused.pop(identity.node_key, None)
+            self._refused[identity.node_key] = None
+            if len(self._refused) > _MAX_CALLERS:
+                del self._refused[next(iter(self._refused))]
+        return refusal
+
+    def has_refused(self, key: bytes) -> bool:
+        """Return whether this key is among the last ones refused, as is that of a node that waits for a seat."""
+        return key in self._refused
+
+    def _refusal(self, identity: Identity) -> tuple[str, str] | None:
         key, role = identity.node_key, identity.role
         if key == self._own_key and role != CLIENT:
             return "self", "a node does not connect to itself"

@@ -240,6 +240,10 @@ class Peer:
         """The keys of the nodes with which there are sessions."""
         return frozenset(self.nodes)
 
+    def has_called(self, key: bytes) -> bool:
+        """Return whether the node of this key is connected, or was among the last ones refused."""
+        return key in self.nodes or self._admission.has_refused(key)
+
     def admit(self, identity: Identity) -> tuple[str, str] | None:
         """None if this identity is welcome, else a code and a sentence for *refuse*."""
         if identity.role == OBSERVER and self.is_introduced(identity.node_key):

@@ -26,7 +26,7 @@ _LOOK_S: Final = 1.0
 
 
 class Attendant:
-    """Gives the peer its ceilings, and answers the queries ``contacts`` and ``health`` for it."""
+    """Gives the peer its ceilings, and answers the queries ``contacts``, ``health`` and ``has_called`` for it."""
 
     def __init__(self, peer: Peer, config: ServerConfig, journal: Journal, store: Store, *, now_ms: int) -> None:
         self._peer = peer
@@ -42,6 +42,11 @@ class Attendant:
         peer.node.mempool.capacity_bytes = config.mempool_bytes
         peer.is_introduced = self._exchange.is_introduced
         peer.shell_queries |= {"contacts": self._exchange.answer, "health": self._answer}
+        peer.shell_queries["has_called"] = self._has_called
+
+    def _has_called(self, query: Query) -> Answer:
+        known = [isinstance(key, bytes) and self._peer.has_called(key) for key in query.arguments]
+        return Answer(query.request, "", tuple(map(int, known)))
 
     def _answer(self, query: Query) -> Answer:
         return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))

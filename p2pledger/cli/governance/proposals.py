@@ -12,6 +12,7 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, listing, say
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm
 from p2pledger.cli.shared.sending import SimulateOption, TimeoutOption, finish
 from p2pledger.cli.shared.views import emit_statement, plain_of, read_view
 
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from p2pledger.api.proposals import ProposalFile
     from p2pledger.api.queries import Questions, Viewed
     from p2pledger.cli.shared.sending import Ending
+    from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose, WithdrawProposal
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement
@@ -53,6 +55,7 @@ class _Sending(NamedTuple):
     as_json: bool
     draft: Path | None
     simulate: bool = False
+    accept_risk: bool = False
 
 
 @app.command()
@@ -69,6 +72,7 @@ def make(
     timeout: TimeoutOption = 60.0,
     as_json: JsonOption = False,
     draft: DraftOption = None,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Put changes to the vote. This is no vote for them yet.
 
@@ -85,7 +89,7 @@ def make(
             _require_known_rules(made.options)
         return made
 
-    _send(operation, _Sending(by, directory, node, timeout, as_json, draft, simulate))
+    _send(operation, _Sending(by, directory, node, timeout, as_json, draft, simulate, accept_risk))
 
 
 @app.command()
@@ -102,6 +106,7 @@ def vote(
     timeout: TimeoutOption = 60.0,
     as_json: JsonOption = False,
     draft: DraftOption = None,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Vote on a proposal, once.
 
@@ -120,7 +125,7 @@ def vote(
             _require_known_rules(told.options[at - 1] for at in takewhile(bool, ranking))
         return CastVote(account, told.proposal.id, ranking)
 
-    _send(operation, _Sending(by, directory, node, timeout, as_json, draft))
+    _send(operation, _Sending(by, directory, node, timeout, as_json, draft, accept_risk=accept_risk))
 
 
 @app.command()
@@ -220,7 +225,7 @@ def show(
 @app.command("list")
 @command
 def listed(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
-    """List all proposals, and the decrees of the operator.
+    """List all proposals, decrees of the operator, and changes by node keys.
 
     \b
     Example: p2pledger proposal list
@@ -308,6 +313,46 @@ def _require_known_rules(options: Iterable[Option]) -> None:
             )
 
 
+async def _confirm_risks(
+    remote: Remote,
+    client: Client,
+    operation: Propose | Decree | CastVote | WithdrawProposal,
+    names: Names,
+    *,
+    is_accepted: bool,
+) -> None:
+    """Check each option of a new proposal, or the option that a vote would carry."""
+    from p2pledger.cluster.risks import change_risks
+    from p2pledger.primitives.market.changes import decode_change
+    from p2pledger.primitives.market.governance import CastVote, Propose
+
+    options: Sequence[Option] = ()
+    if isinstance(operation, Propose):
+        options = operation.options
+    elif isinstance(operation, CastVote):
+        options = _carried((await client.proposal(identifier=operation.proposal)).statement, operation)
+    risks: list[str] = []
+    for option in options:
+        risks += await change_risks(remote, client, [decode_change(data) for data in option.changes], names)
+    confirm(risks, is_accepted=is_accepted)
+
+
+def _carried(told: ProposalStatement, vote: CastVote) -> Sequence[Option]:
+    """Return the option that would win with this vote, at once or at the deadline. An objection is never held up."""
+    from dataclasses import replace
+
+    from p2pledger.ledger.market.features.governance.count import verdict_of
+    from p2pledger.primitives.market.governance import NO_CHANGE
+    from p2pledger.primitives.responses.governance import ProposalStatus
+
+    may_vote = any(voter.account == vote.by and voter.ranking is None for voter in told.voters)
+    if told.proposal.status is not ProposalStatus.OPEN or not may_vote or vote.ranking[:1] == (NO_CHANGE,):
+        return ()
+    voters = [replace(one, ranking=vote.ranking) if one.account == vote.by else one for one in told.voters]
+    verdict = verdict_of(told.rules, voters, len(told.options), is_over=True)
+    return [told.options[verdict.winner - 1]] if verdict.status is ProposalStatus.ACCEPTED else ()
+
+
 def _send(
     operation_by: Callable[[Client, bytes, Names], Awaitable[Propose | Decree | CastVote | WithdrawProposal]],
     how: _Sending,
@@ -333,6 +378,7 @@ def _send(
             else:
                 account, keys = account_named_by(names, how.by), members
             operation = await operation_by(client, account, names)
+            await _confirm_risks(remote, client, operation, names, is_accepted=how.accept_risk or how.simulate)
             if how.draft is not None:
                 return await write_draft(client, [operation], names, how.draft, account, None)
             payer, keypairs = await signed_by(client, [operation], keys.values(), names)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from p2pledger.cli.governance.node_keys import tell_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, say
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
@@ -166,6 +167,7 @@ def submit(
     from p2pledger.cluster.approving import require_network
     from p2pledger.cluster.remote import Remote
     from p2pledger.cluster.rules import lay_out, require_quorum, rules_standing
+    from p2pledger.primitives.chain.activation import rules_message
     from p2pledger.primitives.chain.versions import Gate
     from p2pledger.server.rules_file import RulesProposal
 
@@ -186,6 +188,8 @@ def submit(
             max_fee,
             as_json,
         )
+        if not simulate:
+            tell_time_lock(remote, node, rules_message(proposal.network_id, proposal.version, proposal.epoch))
         return
     if payer:
         say(f"--payer {payer} has no effect: under rules version 1 a file is read, and nobody hands it in or pays")

@@ -1,7 +1,8 @@
 """p2pledger validators: show the validator set, and change it with the approval of a quorum (simplex).
 
 A change is passed around as a file: *propose* writes it, each validator signs it with *approve*, and the fee payer
-sends it with *submit*. It takes effect in the epoch after the next.
+sends it with *submit*. It takes effect in the epoch after the next; under ``voted_powers``, counted from the end of
+the time lock.
 """
 
 from __future__ import annotations
@@ -12,8 +13,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger._moved import moved_names
+from p2pledger.cli.governance.node_keys import tell_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
 
 if TYPE_CHECKING:
@@ -97,6 +100,7 @@ def propose(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Write a proposal for other validators than those known to the ledger now. The file must not exist.
 
@@ -119,6 +123,7 @@ def propose(
     _, epoch, sets, _ = trio.run(validator_sets, remote, node)
     seats = changed(sets[-1][1].members, add or [], remove or [], weight or [])
     proposal = Proposal(genesis.network_id, epoch + EPOCHS_AHEAD, seats)
+    _confirm_risks(proposal, remote, node, is_accepted=accept_risk)
     proposal.save(file, fresh=True)
     _show(proposal, file, remote, as_json)
 
@@ -154,6 +159,7 @@ def submit(
     timeout: TimeoutOption = 60.0,
     max_fee: MaxFeeOption = None,
     as_json: JsonOption = False,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Hand in a proposal that a quorum has approved.
 
@@ -162,10 +168,26 @@ def submit(
     """
     from p2pledger.cluster.proposal import Proposal
     from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.chain.transactions import approval_message
 
-    remote = Remote(directory)
-    operation = Proposal.load(file).operation()
+    remote, proposal = Remote(directory), Proposal.load(file)
+    operation = proposal.operation()
+    _confirm_risks(proposal, remote, node, is_accepted=accept_risk or simulate)
     send(remote, [remote.payer(payer)], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json)
+    if not simulate:
+        tell_time_lock(remote, node, approval_message(proposal.network_id, proposal.epoch, proposal.seats))
+
+
+def _confirm_risks(proposal: Proposal, remote: Remote, node: str, *, is_accepted: bool) -> None:
+    import trio
+
+    from p2pledger.cluster.risks import seat_risks
+
+    async def ask() -> list[str]:
+        async with remote.connect(node=node) as client:
+            return await seat_risks(remote, client, proposal.seats)
+
+    confirm(trio.run(ask), is_accepted=is_accepted)
 
 
 def _show(proposal: Proposal, file: Path, remote: Remote | None, as_json: bool) -> None:

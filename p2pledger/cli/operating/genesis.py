@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -10,6 +11,7 @@ import typer
 from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, listing, say
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm
 
 if TYPE_CHECKING:
     from p2pledger.cluster.founding import Founding
@@ -31,21 +33,21 @@ def draft(
     profile: Annotated[str, typer.Option("--profile", help="consortium, private or public.")] = "consortium",
     engine: Annotated[str, typer.Option("--engine", help="The profile's own if not given.")] = "",
     as_json: JsonOption = False,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Write a founding file from the founders' cards. It can be edited until somebody signs it.
 
     \b
     Example: p2pledger genesis draft founding.toml cards/*.toml --name bonds --set epoch_blocks=100
     """
-    import time
-
     from p2pledger.cluster.cards import cards_in, read_toml
     from p2pledger.cluster.founding import Founding
 
-    parameters = read_overrides(settings)
+    parameters = {"voted_powers": 1, **read_overrides(settings)}
     members = [card for path in cards for card in cards_in(read_toml(path, "card"), str(path))]
     head = {"name": name, "time_ms": time.time_ns() // 1_000_000, "profile": profile, "engine": engine}
     founding = Founding.make(head, parameters, members)
+    confirm(_risks(founding), is_accepted=accept_risk)
     write_new(file, founding.text.encode())
     _show(founding, file, as_json)
     if not founding.parameters.retention_days:
@@ -59,7 +61,9 @@ def show(file: FoundingArgument, as_json: JsonOption = False) -> None:
     """Check a founding file, and show its founders, quorum and hash."""
     from p2pledger.cluster.founding import Founding
 
-    _show(Founding.load(file), file, as_json)
+    founding = Founding.load(file)
+    confirm(_risks(founding), is_accepted=True)
+    _show(founding, file, as_json)
 
 
 @app.command()
@@ -69,6 +73,7 @@ def sign(
     out: Annotated[Path | None, typer.Option("--out", help="The file to write; NAME.signature if not given.")] = None,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Sign a founding file with this institution's keys. Nothing is sent.
 
@@ -79,6 +84,7 @@ def sign(
     from p2pledger.cluster.institution import Institution
 
     founding, institution = Founding.load(file), Institution.load(directory)
+    confirm(_risks(founding), is_accepted=accept_risk)
     out = out or Path(f"{institution.card.name}.signature")
     write_new(out, founding.signed_by(institution.card, institution.keypairs()).encode())
     _show(founding, out, as_json)
@@ -120,6 +126,10 @@ def write_new(path: Path, data: bytes) -> None:
             raise InvalidInput(f"{path} exists", hint="Delete it, or choose another file", code="exists") from None
 
 
+def _risks(founding: Founding) -> list[str]:
+    return founding.risks(time.time_ns() // 1_000_000)
+
+
 def _show(founding: Founding, file: Path, as_json: bool) -> None:
     from dataclasses import asdict
 
@@ -129,6 +139,8 @@ def _show(founding: Founding, file: Path, as_json: bool) -> None:
     quorum, weight = genesis.validator_set.quorum, genesis.validator_set.total_weight
     if not genesis.registers:
         say("warning: no founder keeps a register, so no asset can ever be issued ('node init --register')")
+    if not founding.parameters.voted_powers and any("operator" in card.roles for card in founding.members):
+        say("warning: without voted_powers an operator can appoint regulators alone (docs/operating/governance.md)")
     if as_json:
         about = {"file": str(file), "genesis_hash": genesis.hash.hex(), "quorum": quorum, "total_weight": weight}
         emit("p2pledger.genesis/1", {**about, **asdict(founding)})

@@ -47,6 +47,7 @@ enum {
     GATE_PAGED_HOLDER_COUNTS = 5,
     GATE_SURCHARGES = 5,
     GATE_RETENTION = 5,
+    GATE_VOTED_POWERS = 5,
 };
 
 /* Operations. */

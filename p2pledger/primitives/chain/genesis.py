@@ -30,7 +30,7 @@ from typing import Final
 
 from p2pledger.primitives.chain.activation import FIRST_RULES, RULES_VERSIONS
 from p2pledger.primitives.chain.blocks import Block, genesis_block
-from p2pledger.primitives.chain.parameters import OF_RETENTION, Parameters
+from p2pledger.primitives.chain.parameters import OPTIONAL_NAMES, Parameters
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
@@ -144,6 +144,8 @@ class Genesis:
             raise BadConfiguration(f"the genesis begins with rules version {self.rules}", why=why, hint=hint)
         if self.parameters.retention_days and not Gate.RETENTION.applies(self.rules):
             raise BadConfiguration(f"retention_days needs rules version {Gate.RETENTION.since}, not {self.rules}")
+        if self.parameters.voted_powers and not Gate.VOTED_POWERS.applies(self.rules):
+            raise BadConfiguration(f"voted_powers needs rules version {Gate.VOTED_POWERS.since}, not {self.rules}")
         _ = self.validator_set
         most = _MAX_NAME_BYTES if Gate.LONG_GENESIS_NAMES.applies(self.rules) else _MAX_FIRST_NAME_BYTES
         texts = [(member.name, most) for member in self.members]
@@ -250,7 +252,7 @@ class Genesis:
         )
         time_ms = entry.integer("time_ms")
         numbers = entry.array("parameters", most=len(fields(Parameters)))
-        if len(fields(Parameters)) - len(numbers) not in (0, len(OF_RETENTION)):
+        if len(fields(Parameters)) - len(numbers) not in (0, 1, len(OPTIONAL_NAMES)):
             raise BadConfiguration(f"the genesis has {len(numbers)} parameters instead of {len(fields(Parameters))}")
         validators = []
         for row in entry.array("validators", most=1_024):

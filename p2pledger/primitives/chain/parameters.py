@@ -20,10 +20,12 @@ __all__ = ["BATCH_OVERHEAD_BYTES", "MAY_BE_ZERO", "MOST_BLOCK_BATCHES", "Paramet
 BATCH_OVERHEAD_BYTES: Final = 160
 """What a signed batch holds at most beside its transactions."""
 OF_RETENTION: Final = ("retention_days", "duplicate_window_days")
-"""The last parameters. While both are 0 no genesis states them, so that earlier networks keep their identifiers."""
+OPTIONAL_GROUPS: Final = (OF_RETENTION, ("voted_powers",))
+"""The last parameters. A genesis omits trailing groups of zeros, so that earlier networks keep their identifiers."""
+OPTIONAL_NAMES: Final = tuple(name for group in OPTIONAL_GROUPS for name in group)
 MAX_RETENTION_DAYS: Final = 3_660
 DEFAULT_WINDOW_DAYS: Final = 30
-MAY_BE_ZERO: Final = frozenset({"least_fee", "block_reward", "halving_blocks", *OF_RETENTION})
+MAY_BE_ZERO: Final = frozenset({"least_fee", "block_reward", "halving_blocks", *OPTIONAL_NAMES})
 MOST_BLOCK_BATCHES: Final = 1_900
 """A block of more digests cannot be decoded (``blocks.py``)."""
 VOTED_ONLY: Final = frozenset(
@@ -48,6 +50,7 @@ _BOUNDS: Final = (
     ("modifier_depth", 1_024, "the modifiers are written anew with every block"),
     ("retention_days", MAX_RETENTION_DAYS, "0 keeps finished records for ever"),
     ("duplicate_window_days", MAX_RETENTION_DAYS, "every identifier in the window takes memory"),
+    ("voted_powers", 1, "1 is on, and 0 is off"),
 )
 """(parameter, the most that it may be, why)."""
 
@@ -118,6 +121,8 @@ class Parameters:
     """Business days for which finished records stay in the state; 0 = for ever."""
     duplicate_window_days: Annotated[int, since(5)] = 0
     """Calendar days for which the identifier of a retired record is refused; 0 = 30."""
+    voted_powers: Annotated[int, since(5)] = 0
+    """1 = only a vote gives an office, and time locks bind node keys and decrees too. Founding files have 1."""
 
     def check(self) -> None:
         """BadConfiguration where limits contradict each other."""
@@ -162,12 +167,15 @@ class Parameters:
         return changed
 
     def stated(self) -> dict[str, int]:
-        """Return the values by name, without those of retention while both are 0."""
-        has_retention = self.retention_days or self.duplicate_window_days
-        return {name: value for name, value in asdict(self).items() if has_retention or name not in OF_RETENTION}
+        """Return the values by name, without the optional groups that are all 0."""
+        values = asdict(self)
+        unset = {name for group in OPTIONAL_GROUPS if not any(values[one] for one in group) for name in group}
+        return {name: value for name, value in values.items() if name not in unset}
 
     def values(self) -> tuple[int, ...]:
-        return tuple(self.stated().values())
+        """Return the values in the order of their identifiers, up to the last one that is stated."""
+        values = asdict(self)
+        return tuple(values.values())[: list(values).index(list(self.stated())[-1]) + 1]
 
 
 def refuse_voted_only(names: Iterable[str]) -> None:

@@ -82,6 +82,7 @@ class Gate(Enum):
     PAGED_HOLDER_COUNTS = 5, "Scheduled tasks count the holders of an asset, however many they are."
     SURCHARGES = 5, "A simple transaction is charged little work, and a surcharge at execution if it meets flags."
     RETENTION = 5, "Finished records leave the state after `retention_days`, if the genesis or a vote sets it."
+    VOTED_POWERS = 5, "A vote on a party's roles replaces its sponsor, and `voted_powers` reserves offices for votes."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

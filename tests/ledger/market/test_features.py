@@ -89,7 +89,7 @@ def test_a_feature_keeps_its_rules_tasks_and_views_in_its_folder(feature):
     parts = [*map(type, feature.rules.values()), *feature.scheduled_tasks.values()]
     parts += [view.respond for view in feature.views]
     elsewhere = {part.__name__ for part in parts if folder_of(feature) not in Path(inspect.getfile(part)).parents}
-    assert elsewhere <= {"ActivateRulesRule"}  # It stands beside the code that chooses a block's rules version.
+    assert not elsewhere
 
 
 @each_feature

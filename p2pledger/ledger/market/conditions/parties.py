@@ -8,11 +8,13 @@ party, else to nobody. All ownership lookups go through this module.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import fields
 from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.rule import Refused
-from p2pledger.ledger.tables import NOBODY, Party, Table, TableRow
+from p2pledger.ledger.tables import NOBODY, ParameterRow, Party, Table, TableRow, parameter_key
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.parties import AccountKind, Role, Tier
 from p2pledger.primitives.reasons import Reason
@@ -32,6 +34,9 @@ __all__ = [
 
 MOST_ACCOUNTS: Final = 4_096
 """Most accounts of one party. An order over a party reaches so many, so none puts itself beyond it by having more."""
+SUPERVISORY_ROLES: Final = (Role.REGULATOR, Role.AUDITOR, Role.OPERATOR)
+"""Offices that can end at once. Open trades and customers' accounts rest on the others."""
+_VOTED_POWERS: Final = parameter_key(1 + [item.name for item in fields(Parameters)].index("voted_powers"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +95,21 @@ def has_role(books: Books, account: bytes, role: Role) -> bool:
     """Whether the account belongs to a party of this role."""
     party = party_of(books, account)
     row = None if party is None else books.row(Party, party)
-    return row is not None and role in row.roles
+    return row is not None and role in roles_in_force(books, row)
+
+
+def powers_need_votes(books: Books) -> bool:
+    """Return whether the parameter ``voted_powers`` is on."""
+    row = books.row(ParameterRow, _VOTED_POWERS)
+    return row is not None and bool(row.value)
+
+
+def roles_in_force(books: Books, party: Party) -> tuple[str, ...]:
+    """Return a party's roles. Under ``voted_powers`` a sponsor's supervisory roles wait for a vote to confirm them."""
+    if party.sponsor == NOBODY:
+        return party.roles
+    others = tuple([role for role in party.roles if role not in SUPERVISORY_ROLES])
+    return others if others != party.roles and powers_need_votes(books) else party.roles
 
 
 def accounts_of(books: Books, party: bytes) -> Iterator[bytes]:

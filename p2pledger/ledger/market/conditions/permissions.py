@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, ClassVar, Final, Self
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books, decoded_row
 from p2pledger.ledger.market.conditions.instruments import class_of, holds_until
-from p2pledger.ledger.market.conditions.parties import party_of
+from p2pledger.ledger.market.conditions.parties import has_role, party_of, roles_in_force
 from p2pledger.ledger.market.conditions.rulebook import Article, article_of, as_voted
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
@@ -229,7 +229,7 @@ def explain(
     entry = None if party is None else books.row(Party, party)
     roles = () if entry is None else entry.roles
     article = as_voted(books, article_of(operation))
-    if not _grants(books, article, party or actor, roles, register):
+    if not _grants(books, article, party or actor, roles_in_force(books, entry) if entry else (), register):
         return Decision(False, article.name, _missing(article), article.name, party, roles)
 
     rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
@@ -404,7 +404,4 @@ def is_setter(books: Books, by: bytes, permission: Permission) -> bool:
     if NOBODY in (by, permission.by):  # Governance overrules everybody, and nobody overrules governance.
         return by == NOBODY
     party = party_of(books, by) or by
-    if party == permission.by:
-        return True
-    entry = books.row(Party, party)
-    return entry is not None and Role.OPERATOR in entry.roles
+    return party == permission.by or has_role(books, party, Role.OPERATOR)

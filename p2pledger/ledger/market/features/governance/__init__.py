@@ -7,6 +7,7 @@ members.py         member and reader changes
 changes.py         applies or dry-runs an option
 progress.py        decides and enacts proposals
 rules.py           the operations
+node_keys.py       changes that validators sign with their node keys
 views.py           proposals and pending votes
 rulebook_view.py   all rules in force
 """

@@ -13,7 +13,7 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
-from p2pledger.ledger.market.conditions.parties import has_role, party_named
+from p2pledger.ledger.market.conditions.parties import has_role, party_named, powers_need_votes
 from p2pledger.ledger.market.conditions.rulebook import ARTICLES, ArticleRow
 from p2pledger.ledger.market.features.governance import members
 from p2pledger.ledger.market.features.governance.rows import (
@@ -22,6 +22,7 @@ from p2pledger.ledger.market.features.governance.rows import (
     VotingRuleRow,
     proposal_numbered,
     put_proposal,
+    voting_rule,
 )
 from p2pledger.ledger.market.features.governance.seats import Seats
 from p2pledger.ledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
@@ -73,9 +74,30 @@ def questions_of(books: Books, place: BlockContext, changes: Sequence[Change]) -
         elif isinstance(change, to.SetRoles):
             party = party_named(books, change.member)
             roles = set(members.role_names(change.roles)) ^ set(() if party is None else party.roles)
-        if not roles <= GRANTED_BY_DEPOSITORIES:
+            if party is not None and party.sponsor != NOBODY and place.has(Gate.VOTED_POWERS):
+                roles.update(party.roles)  # It confirms the offices that a sponsor gave.
+        # An article can hand an office's operations to any role.
+        opens_offices = isinstance(change, to.SetArticle) and powers_need_votes(books)
+        is_switch = _sets_voted_powers(change) and place.has(Gate.VOTED_POWERS)
+        if opens_offices or is_switch or not roles <= GRANTED_BY_DEPOSITORIES:
             asked.add(Question.GOVERNANCE)
     return asked
+
+
+def rules_for(books: Books, place: BlockContext, changes: Sequence[Change]) -> tuple[to.SetVotingRule, ...]:
+    """Return the voting rules of these changes. Under ``voted_powers`` a time lock also delays its own removal."""
+    rules = [voting_rule(books, question) for question in sorted(questions_of(books, place, changes))]
+    if not powers_need_votes(books):
+        return tuple(rules)
+    loosened = {change.question for change in changes if isinstance(change, to.SetVotingRule)}
+    if any(map(_sets_voted_powers, changes)):
+        loosened.update(Question)
+    lock_s = max((voting_rule(books, question).time_lock_s for question in loosened), default=0)
+    return tuple([replace(rule, time_lock_s=max(rule.time_lock_s, lock_s)) for rule in rules])
+
+
+def _sets_voted_powers(change: Change) -> bool:
+    return isinstance(change, to.SetParameter) and change.name == "voted_powers"
 
 
 def try_changes(books: Books, place: BlockContext, changes: Sequence[Change]) -> None:
@@ -133,7 +155,7 @@ def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> 
         case to.AdmitMember():
             members.admit_member(books, change, place.height)
         case to.SetRoles():
-            members.set_roles(books, change)
+            members.set_roles(books, change, ends_sponsorship=place.has(Gate.VOTED_POWERS))
         case to.ReinstateMember(member):
             members.set_expelled(books, member, on=False, is_trial=is_trial)
         case to.AdmitReader():

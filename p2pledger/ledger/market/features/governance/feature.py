@@ -11,7 +11,7 @@ from p2pledger.ledger.market.feature import (
     NotApplicable,
     View,
 )
-from p2pledger.ledger.market.features.governance import rows, views
+from p2pledger.ledger.market.features.governance import node_keys, rows, views
 from p2pledger.ledger.market.features.governance.progress import wake
 from p2pledger.ledger.market.features.governance.retention import RETENTIONS
 from p2pledger.ledger.market.features.governance.rulebook_view import rulebook
@@ -41,7 +41,7 @@ GOVERNANCE: Final = Feature(
         rows.TimerRow,
         rows.HeightRow,
     ),
-    rules=RULES,
+    rules={**RULES, **node_keys.RULES},
     scheduled_tasks={DueKind.PROPOSAL: wake},
     views=(
         View("proposals", views.proposals, (Number("after"),), Tells.PUBLIC),

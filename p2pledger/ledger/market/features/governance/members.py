@@ -9,11 +9,17 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, require_distinct, take_name
 from p2pledger.ledger.market.conditions.membership import MemberRow, ReaderRow, is_expelled, require_unexpelled
-from p2pledger.ledger.market.conditions.parties import MOST_ACCOUNTS, accounts_of, party_named
+from p2pledger.ledger.market.conditions.parties import (
+    MOST_ACCOUNTS,
+    SUPERVISORY_ROLES,
+    accounts_of,
+    party_named,
+    roles_in_force,
+)
 from p2pledger.ledger.market.features.governance.rows import OperatorRow
 from p2pledger.ledger.market.holdings.flags import set_account_flag
 from p2pledger.ledger.rule import Refused
-from p2pledger.ledger.tables import Account, AccountFlag, Party
+from p2pledger.ledger.tables import NOBODY, Account, AccountFlag, Party
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, SetRoles
 from p2pledger.primitives.market.lookalikes import name_is_clean
@@ -36,8 +42,6 @@ __all__ = [
 PARTY_PAGE: Final = 512
 _MOST_ADMITTED: Final = 1_024
 """Members that votes have admitted, and as many readers: a handshake may have to look at all of them."""
-_OFFICES: Final = (Role.REGULATOR, Role.AUDITOR, Role.OPERATOR)
-"""Roles that end with an expulsion. The others stay, since open trades and customers' accounts rest on them."""
 
 
 def role_names(roles: Sequence[RoleNumber]) -> tuple[str, ...]:
@@ -68,9 +72,11 @@ def admit_member(books: Books, change: AdmitMember, height: int) -> None:
     books.put(MemberRow, MemberRow.key(account), MemberRow(height))
 
 
-def set_roles(books: Books, change: SetRoles) -> None:
+def set_roles(books: Books, change: SetRoles, *, ends_sponsorship: bool = False) -> None:
     require_unexpelled(books, [change.member])
-    books.put(Party, change.member, replace(require_member(books, change.member), roles=role_names(change.roles)))
+    party = require_member(books, change.member)
+    sponsor = NOBODY if ends_sponsorship else party.sponsor
+    books.put(Party, change.member, replace(party, roles=role_names(change.roles), sponsor=sponsor))
 
 
 def set_expelled(books: Books, member: bytes, *, on: bool, is_trial: bool) -> None:
@@ -80,7 +86,8 @@ def set_expelled(books: Books, member: bytes, *, on: bool, is_trial: bool) -> No
     for account in [member] if is_trial else list(accounts_of(books, member)):
         set_account_flag(books, account, AccountFlag.EXPELLED, on)
     if on:
-        books.put(Party, member, replace(party, roles=tuple([role for role in party.roles if role not in _OFFICES])))
+        roles = tuple([role for role in party.roles if role not in SUPERVISORY_ROLES])
+        books.put(Party, member, replace(party, roles=roles))
         operator = books.row(OperatorRow, OperatorRow.key())
         if operator is not None and operator.terms.member == member:
             books.put(OperatorRow, OperatorRow.key(), None)
@@ -103,7 +110,7 @@ class SearchUnfinished(Exception):
 def find_regulator(books: Books, after: bytes) -> None:
     """As ``require_regulator``, for one page of the parties; ``SearchUnfinished`` if that does not decide it."""
     page = list(islice(books.rows(Party, after=after or None), PARTY_PAGE))
-    if any(Role.REGULATOR in party.roles for _, party in page):
+    if any(Role.REGULATOR in roles_in_force(books, party) for _, party in page):
         return
     if len(page) == PARTY_PAGE:
         raise SearchUnfinished(page[-1][0])

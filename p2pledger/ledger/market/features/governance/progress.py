@@ -139,7 +139,7 @@ def _advance(books: Books, place: BlockContext, timer: bytes) -> None:
         books.put(TimerRow, timer, None)
         books.put(HeightRow, HeightRow.key(eight(row.line.earliest_height), number), HeightRow())
     else:
-        _enact(books, place, row)
+        enact(books, place, row)
 
 
 def count_votes(books: Books, place: BlockContext, row: ProposalRow) -> None:
@@ -171,7 +171,8 @@ def _require_same_holders(books: Books, changes: list[Change], made_height: int)
             raise Refused(Reason.BAD_PROPOSAL, f"a member of this name was admitted since: {name}")
 
 
-def _enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
+def enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
+    """Make the changes of an accepted proposal, or record why they have become impossible."""
     stored = books.row(OptionsRow, OptionsRow.key(eight(row.line.number)))
     assert stored is not None, "a proposal has its options"
     changes, mark = decoded(stored.options[row.winner - 1].changes, place.rules_version), books.mark()

@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.ledger.market.conditions.membership import ReaderRow, is_expelled
+from p2pledger.ledger.market.conditions.parties import roles_in_force
 from p2pledger.ledger.market.conditions.permissions import permissions_of
 from p2pledger.ledger.market.conditions.rulebook import ARTICLES, as_voted, name_of
 from p2pledger.ledger.market.features.governance.rows import BylawRow, operator_at, voting_rule
+from p2pledger.ledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.readers import is_closed
 from p2pledger.ledger.parameters_in_force import settings
 from p2pledger.ledger.rules_in_force import next_activation
 from p2pledger.ledger.tables import NOBODY, Party, ValidatorsRow, validators_key
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.market.changes import Question
 from p2pledger.primitives.market.governance import Propose
@@ -86,9 +89,17 @@ def _voting(read: Reading) -> Iterator[RuleLine]:
 
 def _members(read: Reading) -> Iterator[RuleLine]:
     """Mere investors are left out: there may be millions."""
-    parties = [(row.name, key, row.roles) for key, row in read.books.rows(Party) if row.roles != (Role.INVESTOR,)]
-    for name, account, roles in sorted(parties):
-        yield _line("members", name, roles=roles, expelled=is_expelled(read.books, account))
+    parties = [(row.name, key, row) for key, row in read.books.rows(Party) if row.roles != (Role.INVESTOR,)]
+    parties.sort(key=lambda party: party[:2])
+    for name, account, row in parties:
+        yield _line("members", name, roles=row.roles, expelled=is_expelled(read.books, account))
+    for name, _, row in parties:
+        offices = tuple([role for role in row.roles if role not in GRANTED_BY_DEPOSITORIES])
+        if offices and row.sponsor != NOBODY and read.place.has(Gate.VOTED_POWERS):
+            suspended = tuple([role for role in offices if role not in roles_in_force(read.books, row)])
+            yield _line(
+                "unconfirmed_offices", name, roles=offices, suspended=suspended, sponsor=read.called(row.sponsor)
+            )
     for key, reader in read.books.rows(ReaderRow):
         yield _line("readers", reader.name, key=key[1:33].hex())
 

@@ -7,8 +7,9 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.parties import powers_need_votes
 from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
-from p2pledger.ledger.market.features.governance.changes import decoded, questions_of, try_changes
+from p2pledger.ledger.market.features.governance.changes import decoded, questions_of, rules_for, try_changes
 from p2pledger.ledger.market.features.governance.members import require_member
 from p2pledger.ledger.market.features.governance.progress import count_votes, require_powers
 from p2pledger.ledger.market.features.governance.rows import (
@@ -19,7 +20,6 @@ from p2pledger.ledger.market.features.governance.rows import (
     eight,
     proposal_of,
     put_proposal,
-    voting_rule,
 )
 from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.rule import BlockContext, Refused, Rule
@@ -37,25 +37,24 @@ _MOST_PENDING: Final = 8
 """Of one proposer. There is no common limit, which one member could use up."""
 
 
-def _require_room(books: Books, operation: Propose | Decree) -> None:
-    if proposal_of(books, operation.id) is not None:
+def require_room(books: Books, identifier: bytes, proposer: bytes) -> None:
+    if proposal_of(books, identifier) is not None:
         raise Refused(Reason.IDENTIFIER_USED)
-    require_not_retired(books, operation.id)
-    if sum(1 for _ in books.rows(PendingRow, PendingRow.prefix(operation.by))) >= _MOST_PENDING:
+    require_not_retired(books, identifier)
+    if sum(1 for _ in books.rows(PendingRow, PendingRow.prefix(proposer))) >= _MOST_PENDING:
         raise Refused(Reason.BAD_PROPOSAL, f"a member has at most {_MOST_PENDING} proposals pending")
 
 
-def _entered(
-    books: Books, place: BlockContext, operation: Propose | Decree, name: str, options: tuple[Option, ...]
+def entered(
+    books: Books, place: BlockContext, identifier: bytes, title: str, name: str, options: tuple[Option, ...]
 ) -> ProposalLine:
     """Gives it the next number and keeps its options."""
     newest = books.row(NumberRow, NumberRow.key())
     number = 1 if newest is None else newest.number + 1
-    for key in (NumberRow.key(), NumberRow.key(operation.id)):
+    for key in (NumberRow.key(), NumberRow.key(identifier)):
         books.put(NumberRow, key, NumberRow(number))
     books.put(OptionsRow, OptionsRow.key(eight(number)), OptionsRow(options))
-    is_decree = isinstance(operation, Decree)
-    return ProposalLine(number, operation.id, operation.title, name, is_decree, ProposalStatus.OPEN, "", place.height)
+    return ProposalLine(number, identifier, title, name, False, ProposalStatus.OPEN, "", place.height)
 
 
 def _require_open(books: Books, place: BlockContext, identifier: bytes) -> ProposalRow:
@@ -90,7 +89,7 @@ class ProposeRule:
         proposer = next((voter for voter in voters if voter.account == operation.by), None)
         if proposer is None:
             raise Refused(Reason.NOT_A_VOTER)
-        _require_room(books, operation)
+        require_room(books, operation.id, operation.by)
         if sum(len(option.changes) for option in options) > MOST_CHANGES:
             raise Refused(Reason.BAD_PROPOSAL, f"at most {MOST_CHANGES} changes")
         if 0 < operation.height <= place.height:
@@ -101,8 +100,7 @@ class ProposeRule:
         if any(option.name in numbers - {str(own)} for own, option in enumerate(options, start=1)):
             raise Refused(Reason.BAD_PROPOSAL, "an option is named like the number of another")
         changes = [decoded(option.changes, place.rules_version) for option in options]
-        questions = questions_of(books, place, [change for option in changes for change in option])
-        rules = tuple([voting_rule(books, question) for question in sorted(questions)])
+        rules = rules_for(books, place, [change for option in changes for change in option])
         for rule in rules:
             if len(options) > 1 and rule.method is not Method.RANKED:
                 raise Refused(
@@ -111,7 +109,7 @@ class ProposeRule:
         for option in changes:
             try_changes(books, place, option)
         line = replace(
-            _entered(books, place, operation, proposer.name, options),
+            entered(books, place, operation.id, operation.title, proposer.name, options),
             deadline_ms=place.time_ms + 1_000 * max(rule.deadline_s for rule in rules),
             earliest_height=operation.height,
         )
@@ -166,7 +164,7 @@ class WithdrawProposalRule:
 
 
 class DecreeRule:
-    """Enters changes as an accepted proposal, which the next block enacts.
+    """Enters changes as an accepted proposal, which the next block enacts; under voted_powers, after their time lock.
 
     who may     the designated operator, during its term
     signed by   by
@@ -180,18 +178,20 @@ class DecreeRule:
 
     def execute(self, books: Books, operation: Decree, place: BlockContext) -> None:
         require_powers(books, place, operation.by, set())  # before any work is done for a stranger
-        _require_room(books, operation)
+        require_room(books, operation.id, operation.by)
         changes = decoded(operation.changes, place.rules_version)
         require_powers(books, place, operation.by, questions_of(books, place, changes))
         if any(isinstance(change, AdmitReader) for change in changes):
             raise Refused(Reason.BEYOND_POWERS, "a reader sees every account, so only a vote admits one")
         try_changes(books, place, changes)
         name = require_member(books, operation.by).name
+        lock_s = max(rule.time_lock_s for rule in rules_for(books, place, changes)) if powers_need_votes(books) else 0
         line = replace(
-            _entered(books, place, operation, name, (Option("yes", operation.changes),)),
+            entered(books, place, operation.id, operation.title, name, (Option("yes", operation.changes),)),
+            is_decree=True,
             status=ProposalStatus.ACCEPTED,
             decided_height=place.height,
-            unlocked_ms=place.time_ms,
+            unlocked_ms=place.time_ms + 1_000 * lock_s,
         )
         put_proposal(books, ProposalRow(line, operation.by, 1, (), (), 1))
 

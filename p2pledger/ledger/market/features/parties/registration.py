@@ -9,7 +9,15 @@ from typing import Any, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders, orders, permissions
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, free_name, owner_of, require_distinct, take_name
-from p2pledger.ledger.market.conditions.parties import MOST_ACCOUNTS, Owner, PartyAccount, accounts_of, holder_of
+from p2pledger.ledger.market.conditions.parties import (
+    MOST_ACCOUNTS,
+    Owner,
+    PartyAccount,
+    accounts_of,
+    has_role,
+    holder_of,
+    powers_need_votes,
+)
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_account_flag
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
@@ -32,7 +40,7 @@ from p2pledger.primitives.schema.forms import Operation
 __all__ = ["GRANTED_BY_DEPOSITORIES", "RULES", "require_fitting"]
 
 GRANTED_BY_DEPOSITORIES: Final = frozenset({Role.VENUE, Role.ISSUER, Role.BANK, Role.BROKER, Role.INVESTOR})
-"""Roles that a depository may give and take; operators give all."""
+"""Roles that a depository may give and take. The others are offices, given by an operator or by a vote."""
 _CUSTODIANS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
     {
         Tier.INVESTOR: frozenset({Role.BROKER, Role.BANK, Role.DEPOSITORY}),
@@ -64,7 +72,7 @@ class RegisterPartyRule:
                 any entry for an operator; a name in printable characters; an LEI with its check digits (02 to 98 from
                 rules version 4 on) that no other party has (none for one who is an investor only); a country; roles
                 that differ from the present ones by roles that the sponsor may give; a name that looks like no other
-                party's
+                party's. Under voted_powers: no change of an office, nor of roles that the genesis or a vote has set
     changes     the entry of the party; whose its name and its LEI are
     refuses     not_permitted, unknown_account, already_registered, bad_party, looks_alike
     """
@@ -77,9 +85,7 @@ class RegisterPartyRule:
         party, name = operation.party, operation.name
         permissions.require(books, place, operation.sponsor, operation.code)
         sponsor = holder_of(books, operation.sponsor)
-        sponsor_row = books.row(Party, sponsor)
-        assert sponsor_row is not None, "who may sponsor has a role"
-        is_operator = Role.OPERATOR in sponsor_row.roles
+        is_operator = has_role(books, sponsor, Role.OPERATOR)
         require_account(books, party)
         present = books.row(Party, party)
         owner = books.row(Owner, party)
@@ -91,6 +97,12 @@ class RegisterPartyRule:
         if operation.lei and owner_of(books, NameKind.LEI, operation.lei) not in (None, party):
             raise Refused(Reason.BAD_PARTY, rule="LEI of another party")
         changed = frozenset(roles) ^ frozenset(() if present is None else present.roles)
+        if powers_need_votes(books):
+            is_member = present is not None and present.sponsor == NOBODY
+            if reserved := changed if is_member else changed - GRANTED_BY_DEPOSITORIES:
+                raise Refused(Reason.NOT_PERMITTED, rule=f"only a vote gives or takes the role {min(reserved)}")
+            if is_member:
+                sponsor = NOBODY  # Its roles remain those of the genesis or the vote.
         if not is_operator and not changed <= GRANTED_BY_DEPOSITORIES:
             raise Refused(Reason.BAD_PARTY, rule="roles that this sponsor cannot give")
         require_distinct(books, NameKind.PARTY, name, party)

@@ -12,11 +12,11 @@ from p2pledger.ledger.market.feature import (
 from p2pledger.ledger.market.features.validators.capacity_view import capacity
 from p2pledger.ledger.market.features.validators.elastic import Attested, AttestLatencyRule, DecisionRow, Period
 from p2pledger.ledger.market.features.validators.evidence_view import evidence
-from p2pledger.ledger.market.features.validators.seats import ReportRule, SetValidatorsRule
+from p2pledger.ledger.market.features.validators.seats import ReportRule
 from p2pledger.ledger.market.features.validators.staking import PayRule, StakeRule, UnstakeRule
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.queries import check_native
-from p2pledger.ledger.rules_in_force import ActivateRulesRule, RulesRow
+from p2pledger.ledger.rules_in_force import RulesRow
 from p2pledger.ledger.tables import (
     EvidenceRow,
     Issued,
@@ -27,7 +27,6 @@ from p2pledger.ledger.tables import (
     ValidatorsRow,
 )
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.schema.fields import (
     Blob,
@@ -54,9 +53,7 @@ VALIDATORS: Final = Feature(
         tx.Pay: PayRule(),
         tx.Stake: StakeRule(),
         tx.Unstake: UnstakeRule(),
-        tx.SetValidators: SetValidatorsRule(),
         tx.Report: ReportRule(),
-        ActivateRules: ActivateRulesRule(),
         AttestLatency: AttestLatencyRule(),
     },
     scheduled_tasks={},

@@ -57,6 +57,10 @@ class SetValidatorsRule:
         present = books.validators_in_force(epoch)
         if approving_weight(operation.approvals, message, present) < present.quorum:
             raise Refused(Reason.TOO_FEW_APPROVALS)
+        self.apply(books, operation, place)
+
+    def apply(self, books: Books, operation: tx.SetValidators, place: BlockContext) -> None:
+        """Make the change that a quorum has approved."""
         books.put_seats(operation.epoch, ValidatorsRow(operation.seats))
         for seat in operation.seats:
             account = account_of_key(seat.key)
@@ -66,11 +70,16 @@ class SetValidatorsRule:
 
 def approving_weight(approvals: tuple[tuple[bytes, bytes], ...], message: bytes, present: Validators) -> int:
     """The weight of the present validators whose approval is valid; the approvals of others count nothing."""
+    signers = [present.signer_of(key) for key in approving_keys(approvals, message, present)]
+    return present.weight_of(signer for signer in signers if signer is not None)
+
+
+def approving_keys(approvals: tuple[tuple[bytes, bytes], ...], message: bytes, present: Validators) -> list[bytes]:
+    """Return the keys of the present validators whose approval is valid."""
     known = [(key, signature) for key, signature in approvals if present.signer_of(key) is not None]
     keys, signatures = b"".join(key for key, _ in known), b"".join(signature for _, signature in known)
     flags = core.verify_batch(keys, signatures, [message] * len(known))
-    signers = [present.signer_of(key) for (key, _), valid in zip(known, flags, strict=True) if valid]
-    return present.weight_of(signer for signer in signers if signer is not None)
+    return [key for (key, _), valid in zip(known, flags, strict=True) if valid]
 
 
 class ReportRule:

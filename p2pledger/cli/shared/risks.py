@@ -1,0 +1,26 @@
+"""The explicit confirmation of a change or genesis that could halt the network."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from p2pledger.cli.output import say
+
+AcceptRiskOption = Annotated[
+    bool, typer.Option("--accept-risk", help="Go on although the network could become unable to make blocks or vote.")
+]
+
+
+def confirm(risks: Sequence[str], *, is_accepted: bool) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` if there are risks; only warn of those that are accepted."""
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.text.display import visible
+
+    if risks and not is_accepted:
+        hint = "Nothing was done. Remove the cause, or pass --accept-risk"
+        raise InvalidInput(visible("; ".join(risks)), hint=hint, code="risk_not_accepted")
+    for risk in risks:
+        say(f"warning: {visible(risk)}")

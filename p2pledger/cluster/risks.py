@@ -1,0 +1,152 @@
+"""Finds the risks of a change that the ledger would accept.
+
+The ledger refuses a change that its state shows to be fatal, but it cannot know which nodes run. The commands check
+that, and go on only with the user's confirmation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final
+
+import trio
+
+from p2pledger.api.client import Client, RequestFailed
+from p2pledger.cluster.node_selection import health_of
+from p2pledger.cluster.remote import Remote
+from p2pledger.cluster.validator_sets import sets_of
+from p2pledger.ledger.market.conditions.parties import SUPERVISORY_ROLES
+from p2pledger.primitives.chain.validators import Validator, quorum_of
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.market import changes as to
+from p2pledger.primitives.names import account_named
+from p2pledger.primitives.notation.operations import Names
+from p2pledger.primitives.responses.governance import ProposalStatus
+
+_PROBE_S: Final = 3.0
+CALL_POLLS: Final = 20
+"""A new node that has just started has this many polls to call."""
+_POLL_S: Final = 0.5
+
+
+async def change_risks(remote: Remote, client: Client, changes: Sequence[to.Change], names: Names) -> list[str]:
+    """Return a sentence for each risk of making these changes now."""
+    risks = []
+    if any(isinstance(change, to.SeatValidator | to.UnseatValidator | to.ExpelMember) for change in changes):
+        _, _, sets, _ = await sets_of(client, remote.consortium.genesis)
+        before = sets[-1][1].members
+        if set(after := seats_after(before, changes)) != set(before):
+            risks += await seat_risks(remote, client, after)
+    if to.SetParameter("voted_powers", 1) in changes:
+        risks += await _suspensions(client, changes, names)
+    return risks
+
+
+def seats_after(seats: Sequence[Validator], changes: Sequence[to.Change]) -> list[Validator]:
+    """Return the seats that these changes would leave."""
+    seats = list(seats)
+    for change in changes:
+        if isinstance(change, to.SeatValidator | to.UnseatValidator):
+            seats = [seat for seat in seats if seat.name != change.name]
+        if isinstance(change, to.SeatValidator):
+            seats.append(Validator(change.key, change.weight, change.name))
+        if isinstance(change, to.ExpelMember):
+            seats = [seat for seat in seats if account_named(seat.name) != change.member]
+    return seats
+
+
+async def seat_risks(remote: Remote, client: Client, seats: Sequence[Validator]) -> list[str]:
+    """Return a sentence if the nodes that run now would be no quorum of these seats, or of them after the proposals
+    that are accepted already."""
+    if remote.consortium.genesis.engine != "simplex":
+        return []
+    risks = await _missing_quorum(remote, client, seats)
+    if not risks and set(later := seats_after(seats, await _accepted_changes(client))) != set(seats):
+        risks = [f"with the accepted proposals {risk}" for risk in await _missing_quorum(remote, client, later)]
+    return risks
+
+
+async def _accepted_changes(client: Client) -> list[to.Change]:
+    changes: list[to.Change] = []
+    after = 0
+    with suppress(RequestFailed):  # A node of an earlier version has no proposals.
+        while True:
+            page = (await client.proposals(after=after)).statement
+            for line in page.lines:
+                if line.status is ProposalStatus.ACCEPTED:
+                    told = (await client.proposal(line.number)).statement
+                    changes += map(to.decode_change, told.options[told.winner - 1].changes)
+            if not (after := page.next):
+                break
+    return changes
+
+
+async def _missing_quorum(remote: Remote, client: Client, seats: Sequence[Validator]) -> list[str]:
+    if not seats:
+        return []  # The ledger refuses it.
+    _, _, sets, _ = await sets_of(client, remote.consortium.genesis)
+    present = {seat.key: seat.name for seat in sets[0][1].members}
+    total = sum(seat.weight for seat in seats)
+    unheard = set(present.values())
+    with suppress(RequestFailed):  # a node of an earlier version
+        unheard = set((await health_of(client)).unheard)
+    absent = {seat for seat in seats if seat.key not in present or present[seat.key] in unheard}
+
+    def weight_up() -> int:
+        return total - sum(seat.weight for seat in absent)
+
+    async def look_for(seat: Validator) -> None:
+        if await (_answers(remote, present[seat.key]) if seat.key in present else _has_called(client, seat.key)):
+            absent.discard(seat)
+        if weight_up() >= quorum_of(total):
+            nursery.cancel_scope.cancel()
+
+    if weight_up() < quorum_of(total):
+        async with trio.open_nursery() as nursery:
+            for seat in list(absent):
+                nursery.start_soon(look_for, seat)
+    if weight_up() >= quorum_of(total):
+        return []
+    reasons = [
+        f"{seat.name} does not answer" if seat.key in present else f"no node with the new key of {seat.name} has called"
+        for seat in sorted(absent, key=lambda seat: seat.name)
+    ]
+    weights = f"the quorum would be {quorum_of(total)} of {total}, and the validators that run would have {weight_up()}"
+    return [f"the ledger would halt: {weights} ({', '.join(reasons)})"]
+
+
+async def _answers(remote: Remote, name: str) -> bool:
+    """Ask a validator directly: in a sparse network a node has sessions with its neighbours only."""
+    with trio.move_on_after(_PROBE_S), suppress(P2PLedgerError):
+        async with remote.connect(node=name) as other:
+            await other.status()
+            return True
+    return False
+
+
+async def _has_called(client: Client, key: bytes) -> bool:
+    """A node without a seat has no known address, but it calls the validators while it waits."""
+    for _ in range(CALL_POLLS):
+        try:
+            if await client.query("has_called", key) == (1,):
+                return True
+        except RequestFailed:  # A node of an earlier version cannot tell.
+            return True
+        await trio.sleep(_POLL_S)
+    return False
+
+
+async def _suspensions(client: Client, changes: Sequence[to.Change], names: Names) -> list[str]:
+    decided = {change.member for change in changes if isinstance(change, to.SetRoles | to.ExpelMember)}
+    lines = [line for line in (await client.rulebook()).statement.lines if line.section == "unconfirmed_offices"]
+
+    def suspended() -> Iterator[str]:
+        for line in lines:
+            facts = dict(line.facts)
+            roles = [role for role in facts["roles"] if role in SUPERVISORY_ROLES and role not in facts["suspended"]]
+            if roles and names.accounts.get(line.name) not in decided:
+                yield f"{line.name} ({', '.join(roles)})"
+
+    found = ", ".join(suspended())
+    return [f"roles that a sponsor gave would be suspended until set_roles confirms them: {found}"] if found else []
