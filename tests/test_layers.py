@@ -69,7 +69,7 @@ MAP: dict[str, frozenset[str]] = {
     "cluster": frozenset({"core", "primitives", "ledger", "consensus", "node", "network", "storage", "api", "server"}),
     "web": frozenset({"core", "primitives", "contracts", "ledger", "network", "storage", "api", "server", "cluster"}),
     "data": frozenset({"core", "primitives", "ledger", "network", "storage", "server", "reports"}),
-    "load": frozenset({"core", "primitives", "network.transport", "api", "cluster"}),
+    "load": frozenset({"core", "primitives", "network.transport", "storage.files", "api", "cluster"}),
     "sim": frozenset({"core", "primitives", "ledger", "consensus", "node", "network", "storage"}),
 }
 MAP["light"] = frozenset({"core", "primitives", "ledger", "api", "storage.files"})

@@ -8,6 +8,8 @@ from __future__ import annotations
 import ast
 import codecs
 import json
+import os
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -119,3 +121,69 @@ def test_nobody_reads_the_text_of_a_file_in_another_way() -> None:
         if isinstance(node, ast.Attribute) and node.attr == "read_text"
     }
     assert found == set(READ_THEMSELVES)
+
+
+PARSERS = {
+    "json": {"load", "loads", "JSONDecoder", "decoder"},
+    "tomllib": {"load", "loads"},
+    "csv": {"reader", "DictReader", "Sniffer"},
+}
+CALL_A_PARSER = {
+    "primitives/text/parsers.py": "the limits of JSON, TOML and CSV",
+    "iso20022/schemas.py": "the limits of XML",
+    "signers/example.py": "a program to copy, which imports nothing of the package",
+    "data/sql.py": "the output of its own worker, which has a memory limit",
+    "data/exceptions.py": "rows that it wrote itself",
+    "bench/links.py": "the output of its own child process",
+    "bench/runner.py": "the output of its own worker",
+    "bench/worker.py": "the orders of its runner",
+}
+"""Who parses without ``parse_json``, ``parse_toml`` or ``CsvRows``, and what."""
+
+
+def mentioning(pattern: str) -> list[Path]:
+    return [path for path in modules(PACKAGE) if re.search(pattern, path.read_text(encoding="utf-8"))]
+
+
+def is_parser(node: ast.AST) -> bool:
+    match node:
+        case ast.Attribute(value=ast.Name(id=module), attr=name):
+            return name in PARSERS.get(module, ())
+        case ast.ImportFrom(module=str(module), names=names):
+            is_unusual = module != "xml.etree.ElementTree" or any(
+                name.name not in ("Element", "SubElement", "indent", "tostring") for name in names
+            )
+            is_xml = module.partition(".")[0] in ("xml", "lxml", "pyexpat", "xsdata")
+            return (is_xml and is_unusual) or any(name.name in PARSERS.get(module, ()) for name in names)
+        case ast.alias(name=name, asname=alias):
+            return name.partition(".")[0] in ("xml", "lxml", "pyexpat", "xsdata") or (name in PARSERS and bool(alias))
+    return False
+
+
+def test_no_reader_bypasses_the_limits_of_the_parsers() -> None:
+    found = {
+        path.relative_to(PACKAGE).as_posix()
+        for path in mentioning(r"(import|from) .*\b(json|tomllib|csv|l?xml|pyexpat|xsdata)\b")
+        if any(map(is_parser, ast.walk(parsed(path))))
+    }
+    assert found == set(CALL_A_PARSER), "use primitives/text/parsers.py"
+
+
+def test_no_file_is_read_whole_before_its_size_is_checked() -> None:
+    readers = {"text_of", "json_of", "toml_of", "parse_json", "parse_toml", "contracts_in"}
+    for path in mentioning("read_bytes"):
+        for function in ast.walk(parsed(path)):
+            if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
+                calls = [node.func for node in ast.walk(function) if isinstance(node, ast.Call)]
+                called = {getattr(call, "id", "") or getattr(call, "attr", "") for call in calls}
+                assert not ("read_bytes" in called and called & readers), f"{path}: {function.name} needs read_bounded"
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_giant_file_is_refused_with_a_short_message(tmp_path: Path, kind: str) -> None:
+    name, write, read = KINDS[kind]
+    write(path := tmp_path / name)
+    os.truncate(path, 2**36)  # Sparse, and more than the memory holds.
+    with pytest.raises(InvalidInput, match=r"larger than|not a text") as refused:
+        read(path)
+    assert len(str(refused.value)) < 500

@@ -23,6 +23,7 @@ from typing import Any, Final, Self
 from p2pledger.bench.machine import Machine
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.saved_text import json_of
+from p2pledger.storage.files import read_bounded
 
 __all__ = ["SCHEMA", "Results"]
 
@@ -65,7 +66,7 @@ class Results:
         """Reads a folder. InvalidInput where it is none, or one of another version of the schema."""
         path = folder / _MANIFEST
         try:
-            manifest = json_of(path.read_bytes(), str(path), "result of a measurement", code="no_results")
+            manifest = json_of(read_bounded(path), str(path), "result of a measurement", code="no_results")
         except FileNotFoundError:
             raise InvalidInput(
                 "there are no results", where=str(folder), why=f"no {_MANIFEST} in it", code="no_results"
@@ -103,7 +104,7 @@ class Results:
         """All runs in the order in which they ended."""
         for path in sorted((self.folder / _RUNS).glob("*.json")):
             try:
-                yield json_of(path.read_bytes(), str(path), "run of a measurement", code="no_results")
+                yield json_of(read_bounded(path), str(path), "run of a measurement", code="no_results")
             except OSError as error:
                 raise _unreadable(path, error) from error
 

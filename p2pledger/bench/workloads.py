@@ -29,8 +29,10 @@ from p2pledger.load.tape import tape_source
 from p2pledger.load.trades import Instrument, Trade, TradeSource, World, generated_world
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, isin_is_valid
+from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
 from p2pledger.primitives.text.saved_tables import Line, Table
 from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.storage.files import read_bounded
 
 __all__ = ["BROKERS", "CREDIT", "NETTING", "THOUSAND_LEG", "WORKLOADS", "workload"]
 
@@ -116,7 +118,7 @@ WORKLOADS: Final[dict[str, Callable[[World, random.Random], Iterator[Trade]]]] =
 def _from_file(path: Path, count: int) -> TradeSource:
     """The first ``count`` trades of a file; InvalidInput names the line of anything that is no trade."""
     try:
-        text = text_of(path.read_bytes(), str(path), code="usage")
+        text = text_of(read_bounded(path, MAX_TABLE_BYTES), str(path), code="usage")
     except OSError as error:
         why = error.strerror or str(error)
         raise InvalidInput("the trades cannot be read", where=str(path), why=why, code="usage") from None

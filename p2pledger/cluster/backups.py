@@ -25,6 +25,7 @@ from p2pledger.cluster.institution import Institution, filling
 from p2pledger.cluster.keyfiles import KeyFile
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.server.config import (
     KEY_FILE,
     NEVER_VOTED_FILE,
@@ -162,7 +163,7 @@ def restore(
 def _unpack(path: Path, directory: Path) -> None:
     with zipfile.ZipFile(path) as archive:
         with archive.open(_MANIFEST) as file:
-            if (schema := json.loads(file.read(4_096))["schema"]) != _SCHEMA:
+            if (schema := parse_json(file.read(4_096))["schema"]) != _SCHEMA:
                 raise ValueError(f"its schema is {schema!r}, not {_SCHEMA!r}")
         entries = [entry for entry in archive.infolist() if entry.filename != _MANIFEST]
         if (needed := sum(entry.file_size for entry in entries)) > shutil.disk_usage(directory).free:

@@ -22,6 +22,7 @@ import trio
 
 from p2pledger.cluster.directory import ClusterState, refuse_institution
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.parsers import parse_json
 
 __all__ = ["SOCKET_FILE", "read_line", "request", "running_state", "socket_path"]
 
@@ -47,7 +48,7 @@ async def read_line(stream: trio.abc.ReceiveStream) -> dict[str, Any]:
         if not chunk or len(data) > _MAX_LINE_BYTES:
             raise ValueError("no line")
         data += chunk
-    values = json.loads(data)
+    values = parse_json(data)
     if not isinstance(values, dict):
         raise ValueError("no object")
     return values

@@ -28,7 +28,7 @@ from typing import Final
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.text.saved_text import json_of
-from p2pledger.storage.files import write_durably
+from p2pledger.storage.files import read_bounded, write_durably
 
 __all__ = [
     "CARD_FILE",
@@ -178,7 +178,7 @@ class ClusterState:
         """None if there is no such file; BadConfiguration if it is not ours."""
         path = directory / STATE_FILE
         try:
-            data = path.read_bytes()
+            data = read_bounded(path)
         except FileNotFoundError:
             return None
         except OSError as error:

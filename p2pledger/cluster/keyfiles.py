@@ -17,7 +17,7 @@ from p2pledger.server.restore_detection import is_marked_original, mark_original
 from p2pledger.signers.encrypted import EncryptedKey
 from p2pledger.signers.external import ExternalSigner
 from p2pledger.signers.files import PROTECTED_SCHEMA, protected_fields, protected_key
-from p2pledger.storage.files import write_durably
+from p2pledger.storage.files import read_bounded, write_durably
 
 __all__ = ["KeyFile", "development_keypair"]
 
@@ -75,7 +75,7 @@ class KeyFile:
         """
         path = Path(path)
         try:
-            values = json_of(path.read_bytes(), str(path), "key file", error=BadConfiguration, code="bad_key_file")
+            values = json_of(read_bounded(path), str(path), "key file", error=BadConfiguration, code="bad_key_file")
             if path.name == KEY_FILE and "schema" not in values:
                 return cls(path.absolute().parent.name or path.stem, load_keypair(path.parent))
             schema = values["schema"]

@@ -21,6 +21,7 @@ import trio
 
 from p2pledger.cluster.directory import NodeState, ProcessIdentity
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.server.config import LOG_FILE
 from p2pledger.server.running import Standing
 
@@ -41,7 +42,7 @@ def last_error_in(log: Path) -> str:
     found = ""
     for line in lines:
         try:
-            values = json.loads(line)
+            values = parse_json(line)
             level, event = values["level"], values["event"]
         except (ValueError, KeyError, TypeError):
             continue  # cut at the beginning of the tail, or by a full disk
@@ -203,7 +204,7 @@ class Node(ABC):
             self._unread += chunk
         line, _, rest = bytes(self._unread).partition(b"\n")
         self._unread[:] = rest
-        report = json.loads(line)
+        report = parse_json(line)
         if not isinstance(report, dict):
             raise NodeFailed(f"node {self.name} reported {line!r}", where=str(self.log))
         if "error" in report:

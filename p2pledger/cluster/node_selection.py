@@ -6,7 +6,6 @@ last. Where its own node takes no submissions, the client moves to a validator w
 
 from __future__ import annotations
 
-import json
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import fields
@@ -18,6 +17,7 @@ from p2pledger.cluster.institution import Institution
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.server.config import load_config, load_keypair
 from p2pledger.server.health import Health
 
@@ -26,7 +26,7 @@ __all__ = ["health_of", "other_places", "reach"]
 
 async def health_of(own_node: Questions) -> Health:
     [text] = await own_node.query("health")
-    told = json.loads(str(text))
+    told = parse_json(str(text))
     told["unheard"] = tuple(told["unheard"])
     return Health(*(told[item.name] for item in fields(Health)))
 

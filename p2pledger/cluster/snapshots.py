@@ -32,10 +32,11 @@ from p2pledger.cluster.consortium import node_directory, suggestion
 from p2pledger.cluster.faults import Faults
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import json_of
 from p2pledger.server.config import CONFIG_FILE, GENESIS_FILE, KEY_FILE, LOG_FILE, NETWORK_FILE
 from p2pledger.server.tracing import TRACE_FILE
-from p2pledger.storage.files import remove_durably, sync_directory, write_durably
+from p2pledger.storage.files import read_bounded, remove_durably, sync_directory, write_durably
 from p2pledger.storage.lock import DirectoryLock
 
 __all__ = [
@@ -171,7 +172,7 @@ def _names(directory: Path) -> list[str]:
 def _about(directory: Path, name: str) -> tuple[Snapshot, World]:
     path = directory / _FOLDER / name / _ABOUT
     try:
-        values = json_of(path.read_bytes(), str(path), "snapshot", error=BadConfiguration)
+        values = json_of(read_bounded(path), str(path), "snapshot", error=BadConfiguration)
         if values["schema"] != _SCHEMA:
             raise ValueError(f"its schema is {values['schema']!r}, not {_SCHEMA!r}")
         snapshot = Snapshot(name, int(values["height"]), int(values["time_ms"]), int(values["size_bytes"]))
@@ -236,7 +237,7 @@ def _or_as_before(directory: Path, nodes: Sequence[str], name: str) -> Iterator[
 def finish(directory: Path, nodes: Sequence[str]) -> None:
     """Does what is left of a ``put_back``, however far it came; or removes what was only prepared."""
     try:
-        files = json.loads((directory / _RESTORING).read_bytes())
+        files = parse_json(read_bounded(directory / _RESTORING))
     except FileNotFoundError:
         _forget_prepared(directory, nodes)
         return

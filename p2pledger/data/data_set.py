@@ -32,6 +32,7 @@ from p2pledger.data.destination import Destination
 from p2pledger.data.export import FOLLOW_FOLDER, MANIFEST_FILE, Manifest
 from p2pledger.data.tables import TABLES
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import text_of
 
 _FORMAT: Final = 1
@@ -91,14 +92,14 @@ class DataSet:
             return None
         data, where = self.destination.read(_DESCRIPTION, _MAX_DESCRIPTION_BYTES), self.destination.name
         try:
-            values = json.loads(text_of(data, where, code="bad_export"))
+            values = parse_json(text_of(data, where, code="bad_export"))
             if values["format"] != _FORMAT:
                 raise ValueError(f"it has format {values['format']}, and {_FORMAT} is known here")
             found = Description(**values)
             numbers = [found.first, found.planned_height, *found.heights.values(), *found.filed.values()]
             if not all(type(number) is int and -1 <= number < 2**63 for number in numbers):
                 raise ValueError("a height is out of range")
-        except (AttributeError, KeyError, TypeError, ValueError, RecursionError) as error:
+        except (AttributeError, KeyError, TypeError, ValueError) as error:
             what = f"{_DESCRIPTION} cannot be read"
             raise InvalidInput(what, where=where, why=str(error), hint=_ELSEWHERE, code="bad_export") from None
         return found

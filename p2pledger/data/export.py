@@ -29,9 +29,10 @@ from p2pledger.data.tables import DataTable
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import text_of
 from p2pledger.server.index.past import Past
-from p2pledger.storage.files import sync_directory, write_durably
+from p2pledger.storage.files import read_bounded, sync_directory, write_durably
 
 __all__ = ["BLOCKS_A_FILE", "Manifest", "Part", "export", "parts_in", "whole_file"]
 
@@ -74,12 +75,12 @@ class Manifest:
         """InvalidInput ``bad_export`` where it is missing or damaged."""
         path = folder / MANIFEST_FILE
         try:
-            found = cls(**json.loads(text_of(path.read_bytes(), str(path))))
+            found = cls(**parse_json(text_of(read_bounded(path), str(path))))
             if [type(value) for value in asdict(found).values()] != [str, int, str, str, str, int, str]:
                 raise ValueError("a field has the wrong type")
             if len(bytes.fromhex(found.party)) not in (0, 32) or not 0 <= found.height < 2**63:
                 raise ValueError("a field is out of range")
-        except (FileNotFoundError, TypeError, ValueError, RecursionError) as error:
+        except (FileNotFoundError, TypeError, ValueError) as error:
             what = "the description of this export cannot be read"
             raise InvalidInput(what, where=str(path), why=str(error), hint=_ELSEWHERE, code="bad_export") from None
         return found

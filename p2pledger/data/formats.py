@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -15,6 +14,7 @@ from p2pledger.data.packages import require_packages
 from p2pledger.data.source import pages
 from p2pledger.data.tables import DataTable
 from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.primitives.text.parsers import CsvRows, parse_json
 
 __all__ = ["FORMATS", "as_read", "csv_lines", "json_lines", "read", "text_cell", "write"]
 
@@ -109,20 +109,16 @@ def as_read(form: str, table: DataTable, rows: Iterable[Row]) -> Iterator[Sequen
 
 def _parsed(form: str, columns: Sequence[Column], lines: Iterator[str]) -> Iterator[Sequence[Any]]:
     names = [column.name for column in columns]
-    try:
-        if form == "jsonl":
-            for line in lines:
-                pairs = json.loads(line, object_pairs_hook=tuple)
-                if not isinstance(pairs, tuple) or [name for name, _ in pairs] != names:
-                    raise ValueError("it has other columns")
-                yield [value for _, value in pairs]
-            return
-        if next(lines, "").strip("\ufeff\r\n").split(",") != names:
-            raise ValueError("it has other columns")
-        csv.field_size_limit(_MOST_LINE)
-        for row in csv.reader(lines):
-            if len(row) != len(names):
-                raise ValueError("a row has other columns")
-            yield row
-    except (csv.Error, RecursionError) as error:
-        raise ValueError(str(error)) from error
+    if form == "jsonl":
+        for line in lines:
+            pairs = parse_json(line, make_object=tuple)
+            if not isinstance(pairs, tuple) or [name for name, _ in pairs] != names:
+                raise ValueError("it has other columns")
+            yield [value for _, value in pairs]
+        return
+    if next(lines, "").strip("\ufeff\r\n").split(",") != names:
+        raise ValueError("it has other columns")
+    for row in CsvRows(lines, max_row_length=_MOST_LINE):
+        if len(row) != len(names):
+            raise ValueError("a row has other columns")
+        yield row

@@ -14,6 +14,7 @@ from p2pledger.data.sql import Result
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.storage.files import read_bounded
 
 __all__ = ["BUILT_IN", "Rule", "load_rules"]
 
@@ -50,7 +51,7 @@ def load_rules(files: Iterable[Path] = (), names: Iterable[str] = ()) -> list[Ru
     rules: dict[str, Rule] = {}
     for path in (BUILT_IN, *files):
         try:
-            text = text_of(path.read_bytes(), str(path), code="bad_rule")
+            text = text_of(read_bounded(path), str(path), code="bad_rule")
         except OSError as error:
             raise InvalidInput(f"{path} cannot be read", why=error.strerror or "", code="no_file") from None
         tables = toml_of(text, str(path), "a file of rules", code="bad_rule")

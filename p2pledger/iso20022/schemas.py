@@ -6,6 +6,7 @@ names, order and number of elements, choices, code lists, lengths, patterns, dig
 
 from __future__ import annotations
 
+import codecs
 import re
 import sys
 from collections import Counter
@@ -19,7 +20,8 @@ from importlib import import_module
 from importlib.util import find_spec, module_from_spec
 from math import inf
 from typing import Any, Final, get_args, get_origin
-from xml.etree.ElementTree import Element, ParseError, SubElement, indent, tostring
+from xml.etree.ElementTree import Element, ParseError, SubElement, fromstring, indent, tostring
+from xml.parsers.expat import ExpatError, ParserCreate
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.text.saved_text import text_of
@@ -30,6 +32,11 @@ INSTRUCTION: Final = "sese.023.001.11"
 ADVICE: Final = "sese.024.001.12"
 CONFIRMATION: Final = "sese.025.001.11"
 HOLDINGS: Final = "semt.002.001.11"
+MAX_DEPTH: Final = 64
+MAX_NAME_LENGTH: Final = 256
+"""Of an element, an attribute or a namespace. The parser copies a namespace into every name that uses it."""
+_NOT_CHARSETS: Final = ("idna", "punycode", "unicode-escape", "raw-unicode-escape")
+"""Python's codecs that are not character sets. The first two take quadratic time."""
 _URN: Final = "urn:iso:std:iso:20022:tech:xsd:"
 _INSTANCE: Final = "{http://www.w3.org/2001/XMLSchema-instance}"
 _DAY: Final = r"\d{4}-\d\d-\d\d"
@@ -45,10 +52,9 @@ _NOT_XML: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uff
 
 def require_packages() -> None:
     """BadConfiguration ``missing_package`` without the extra ``messages``."""
-    for name in ("python_iso20022", "defusedxml"):
-        if find_spec(name) is None:
-            hint = "In a clone of p2pledger, run: pip install '.[messages]'"
-            raise BadConfiguration(f"messages need the package {name}", hint=hint, code="missing_package")
+    if find_spec("python_iso20022") is None:
+        hint = "In a clone of p2pledger, run: pip install '.[messages]'"
+        raise BadConfiguration("messages need the package python_iso20022", hint=hint, code="missing_package")
 
 
 @cache
@@ -93,17 +99,12 @@ def _parts(kind: Any) -> dict[str, _Part]:
 def parse(data: bytes, message: str) -> Element:
     """The one Document in a file, which may stand in an envelope with its header. InvalidInput ``bad_message``."""
     require_packages()
-    from defusedxml import DefusedXmlException
-    from defusedxml.ElementTree import fromstring
-
     try:
-        declared = re.match(rb"<\?xml[^>]*encoding=[\"'](?!(?i:utf))([\w-]+)", data)
-        text = data.decode(declared[1].decode()) if declared else text_of(data, "the message", code="bad_message")
-        root: Element = fromstring(text.lstrip(), forbid_dtd=True)
-    except DefusedXmlException:
-        raise InvalidInput("it has a DOCTYPE, which ISO 20022 does not allow", code="bad_message") from None
-    except (ParseError, ValueError, LookupError) as error:
-        raise InvalidInput("it is not well-formed XML", why=str(error), code="bad_message") from None
+        text = _decoded(data).lstrip()
+        _check_limits(text)
+        root = fromstring(text)
+    except (ParseError, ExpatError, ValueError, LookupError) as error:
+        raise InvalidInput("it is not well-formed XML", why=str(error)[:200], code="bad_message") from None
     documents = [each for each in root.iter() if each.tag.rpartition("}")[2] == "Document"]
     wanted = [each for each in documents if each.tag == f"{{{_URN}{message}}}Document"]
     if len(wanted) > 1:
@@ -112,6 +113,40 @@ def parse(data: bytes, message: str) -> Element:
         why = f"it is {(*documents, root)[0].tag[:100]}"
         raise InvalidInput(f"it is no Document of {_URN}{message}", why=why, code="bad_message")
     return wanted[0]
+
+
+def _decoded(data: bytes) -> str:
+    declared = re.match(rb"<\?xml[^>]*encoding=[\"'](?!(?i:utf))([\w-]{1,64})", data)
+    if not declared:
+        return text_of(data, "the message", code="bad_message")
+    if (encoding := codecs.lookup(declared[1].decode()).name) in _NOT_CHARSETS:
+        raise LookupError(f"unknown encoding: {encoding}")
+    return data.decode(encoding)
+
+
+def _check_limits(text: str) -> None:
+    """Read the text without building a tree or expanding namespaces. Without a DOCTYPE there are no entities."""
+    depth = 0
+
+    def doctype(*declared: object) -> None:
+        raise InvalidInput("it has a DOCTYPE, which ISO 20022 does not allow", code="bad_message")
+
+    def start(name: str, attributes: dict[str, str]) -> None:
+        nonlocal depth
+        depth += 1
+        if depth > MAX_DEPTH:
+            raise InvalidInput(f"it is nested more than {MAX_DEPTH} levels deep", code="bad_message")
+        namespaces = [value for key, value in attributes.items() if key.partition(":")[0] == "xmlns"]
+        if max(map(len, (name, *attributes, *namespaces))) > MAX_NAME_LENGTH:
+            raise InvalidInput(f"a name or namespace has more than {MAX_NAME_LENGTH} characters", code="bad_message")
+
+    def end(name: str) -> None:
+        nonlocal depth
+        depth -= 1
+
+    parser = ParserCreate()
+    parser.StartDoctypeDeclHandler, parser.StartElementHandler, parser.EndElementHandler = doctype, start, end
+    parser.Parse(text, True)
 
 
 def faults_of(document: Element, message: str) -> Iterator[str]:

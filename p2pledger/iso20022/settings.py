@@ -13,6 +13,7 @@ from p2pledger.iso20022.inbox import FOLDER
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.storage.files import read_bounded
 
 __all__ = ["SETTINGS_FILE", "Settings"]
 
@@ -37,7 +38,7 @@ class Settings:
         if not path.exists():
             return cls()
         where = str(path)
-        given = toml_of(text_of(path.read_bytes(), where, error=BadConfiguration), where, "it", error=BadConfiguration)
+        given = toml_of(text_of(read_bounded(path), where, error=BadConfiguration), where, "it", error=BadConfiguration)
         calendar = given.pop("calendar", None)
         if calendar is not None and not (isinstance(calendar, str) and len(calendar.encode()) <= 16):
             raise BadConfiguration("calendar must be a name in quotes, of at most 16 bytes", where=where)

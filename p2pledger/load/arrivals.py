@@ -22,8 +22,10 @@ from math import inf, sqrt
 from pathlib import Path
 
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
 from p2pledger.primitives.text.saved_text import text_of
 from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.storage.files import read_bounded
 
 __all__ = ["Arrivals"]
 
@@ -127,7 +129,7 @@ def require_room(trades: float) -> None:
 
 def _moments(path: Path) -> tuple[float, ...]:
     try:
-        text = text_of(path.read_bytes(), str(path), code="usage")
+        text = text_of(read_bounded(path, MAX_TABLE_BYTES), str(path), code="usage")
     except OSError as error:
         why = error.strerror or str(error)
         raise InvalidInput("the trace cannot be read", where=str(path), why=why, code="usage") from None

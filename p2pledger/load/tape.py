@@ -23,9 +23,11 @@ from pathlib import Path
 from p2pledger.load.trades import Instrument, Trade, TradeSource, World
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import isin_is_valid
+from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
 from p2pledger.primitives.text.saved_tables import Table
 from p2pledger.primitives.text.saved_text import text_of
 from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.storage.files import read_bounded, read_stream
 
 __all__ = ["Bar", "bars_of", "expand", "read_bars", "tape_source"]
 
@@ -88,8 +90,10 @@ def read_bars(folder: Path) -> Iterator[Bar]:
 
 def _bytes_of(path: Path) -> bytes:
     try:
-        data = path.read_bytes()
-        return gzip.decompress(data) if path.name.lower().endswith(".gz") else data
+        if not path.name.lower().endswith(".gz"):
+            return read_bounded(path, MAX_TABLE_BYTES)
+        with gzip.open(path) as file:
+            return read_stream(file, str(path), MAX_TABLE_BYTES)
     except (gzip.BadGzipFile, EOFError, zlib.error) as error:
         raise InvalidInput("the tape is damaged", where=str(path), why=str(error), code="bad_tape") from None
     except OSError as error:

@@ -31,7 +31,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.saved_text import json_of, text_of, whole_number
 from p2pledger.server.contacts import host_and_port
 from p2pledger.signers.files import PROTECTED_SCHEMA, protected_key
-from p2pledger.storage.files import write_durably
+from p2pledger.storage.files import read_bounded, write_durably
 
 __all__ = [
     "CONFIG_FILE",
@@ -73,6 +73,7 @@ _CEILINGS: Final = {
     "session_queue_bytes": (2**22, 2**30),
     "max_sessions": (16, 1_024),
     "workers": (1, 64),
+    "max_sessions_per_address": (1, 1_024),
 }
 _STORAGE: Final = ("from_snapshot", "max_snapshot_mib", "keep_blocks", "index_keep_days")
 _OPTIONAL: Final = (*_STORAGE, "address", "region", "read_only", "metrics", *_CEILINGS)
@@ -149,6 +150,8 @@ class ServerConfig:
     """Ceiling for threads that check batches, execute blocks and answer views: 1 to 64."""
     index_keep_days: int = 0
     """The index keeps the history of at least so many days and prunes older history; 0 keeps all."""
+    max_sessions_per_address: int = 256
+    """Ceiling for sessions that callers at one address open: 1 to 1,024. The node's own machine is exempt."""
 
     def check(self) -> ServerConfig:
         """BadConfiguration, naming the setting."""
@@ -308,7 +311,7 @@ def load_manifest(path: Path) -> Topology:
 def manifest_text(path: Path) -> str:
     """The text of a network manifest. BadConfiguration if it cannot be read."""
     try:
-        data = path.read_bytes()
+        data = read_bounded(path)
     except OSError as error:
         why = error.strerror or str(error)
         raise BadConfiguration("the network manifest cannot be read", where=str(path), why=why) from None
@@ -341,7 +344,7 @@ def _seeds_of(values: list[Any], *, where: str) -> tuple[tuple[str, int], ...]:
 
 def _load_json(path: Path, what: str) -> dict[str, Any]:
     try:
-        data = path.read_bytes()
+        data = read_bounded(path)
     except OSError as error:
         raise BadConfiguration(f"the {what} cannot be read", where=str(path), why=error.strerror or "") from None
     values = json_of(data, str(path), what, error=BadConfiguration)

@@ -20,7 +20,7 @@ from p2pledger.primitives.hashing import CONTACT_TAG
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.text.saved_text import json_of, text_value
 from p2pledger.server.signed_files import bytes_of, number_within
-from p2pledger.storage.files import write_durably
+from p2pledger.storage.files import read_bounded, write_durably
 
 __all__ = ["CONTACTS_FILE", "Contact", "Contacts", "address_text", "host_and_port"]
 
@@ -139,7 +139,7 @@ class Contacts:
         if not path.exists():
             return None
         try:
-            values = json_of(path.read_bytes(), str(path), "list of contacts", error=BadConfiguration)
+            values = json_of(read_bounded(path), str(path), "list of contacts", error=BadConfiguration)
             if values["schema"] != _SCHEMA:
                 raise ValueError(f"its schema is {values['schema']!r}, not {_SCHEMA!r}")
             return cls.of(map(Contact.from_json, values["nodes"]), number_within(values["height"], "height", 0, 2**63))

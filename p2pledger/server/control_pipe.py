@@ -37,6 +37,7 @@ import trio
 
 from p2pledger.network.topology import Trouble
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.server.config import ServerConfig, peers_of, write_config
 from p2pledger.server.running import RunningServer
 from p2pledger.server.serve import serve
@@ -147,7 +148,7 @@ class _OrderedNode:
         self._stop.set()
 
     async def _obey(self, line: bytes) -> None:
-        order: Any = json.loads(line)
+        order: Any = parse_json(line)
         if not isinstance(order, dict):
             raise ValueError("an order is a JSON object")
         server = self._server

@@ -16,6 +16,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from p2pledger.primitives.text.parsers import parse_json
+
 __all__ = ["Journal", "last_sentence"]
 
 _MAX_BYTES: Final = 16 * 1_048_576
@@ -93,7 +95,7 @@ def last_sentence(path: Path) -> str:
     try:
         with path.open("rb") as file:
             file.seek(max(0, path.stat().st_size - 65_536))
-            line = json.loads(file.read().splitlines()[-1])
+            line = parse_json(file.read().splitlines()[-1])
         return ": ".join(line[name] for name in ("event", "sentence") if name in line)
     except (OSError, ValueError, IndexError, TypeError):
         return ""

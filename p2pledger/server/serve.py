@@ -226,6 +226,7 @@ class _Node:
             clock_us=None if tracer is None else clock_us,
             queue_limit_bytes=self.config.session_queue_bytes,
             max_sessions=self.config.max_sessions,
+            max_sessions_per_address=self.config.max_sessions_per_address,
         )
         sessions.poll_with(poller, driver.take)
         if self.shaper.is_needed:

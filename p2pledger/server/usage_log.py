@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass, fields
@@ -14,6 +13,7 @@ import trio
 
 from p2pledger import core
 from p2pledger.ledger.state_size import memory_bytes
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.server.config import LOG_FILE, SNAPSHOTS_FOLDER
 from p2pledger.server.disk_usage import bytes_on_disk
 from p2pledger.server.journal import Journal
@@ -58,7 +58,7 @@ def read_usage(directory: Path) -> list[tuple[float, Usage]]:
             for line in file:
                 if b'"event": "%s"' % _EVENT.encode() in line:
                     with suppress(ValueError, KeyError, TypeError, OverflowError):
-                        values = json.loads(line)
+                        values = parse_json(line)
                         usage = Usage(*(int(values[field.name]) for field in fields(Usage)))
                         found.append((datetime.fromisoformat(values["time"]).timestamp(), usage))
     return sorted(found, key=lambda line: line[0])

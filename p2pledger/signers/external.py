@@ -24,6 +24,7 @@ from p2pledger.primitives.errors import InvalidInput, SignerFailed
 from p2pledger.primitives.hashing import HELLO_TAG
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.signers.passphrases import VARIABLE
 
 __all__ = ["ExternalSigner"]
@@ -120,8 +121,8 @@ class ExternalSigner(Keypair):
         except BaseException:  # Also Ctrl-C: the answer may still come.
             self.close()
             raise
-        with suppress(ValueError, TypeError, KeyError, RecursionError):
-            answer = json.loads(line)
+        with suppress(ValueError, TypeError, KeyError):
+            answer = parse_json(line)
             if "refused" in answer:
                 where, why = shlex.join(self.command), visible(str(answer["refused"]))
                 raise SignerFailed("the signer refused", where=where, why=why, code="signer_refused")

@@ -6,11 +6,38 @@ its folder was. So nobody writes such a file by another way than this one.
 
 from __future__ import annotations
 
+import errno
 import os
 from contextlib import suppress
+from io import BufferedIOBase, BytesIO
 from pathlib import Path
+from typing import IO
+
+from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
 
 __all__ = ["remove_durably", "sync_directory", "write_durably"]
+
+
+def read_bounded(path: Path, max_bytes: int = MAX_DOCUMENT_BYTES) -> bytes:
+    """Return the bytes of a file that is to be parsed. OSError, also for one that is too large."""
+    with path.open("rb") as file:
+        if os.fstat(file.fileno()).st_size > max_bytes:
+            raise _too_large(max_bytes, str(path))
+        return read_stream(file, str(path), max_bytes)
+
+
+def read_stream(file: IO[bytes] | BufferedIOBase, name: str, max_bytes: int = MAX_DOCUMENT_BYTES) -> bytes:
+    """The same for input of unknown size: a pipe, a device or a compressed file."""
+    data = BytesIO()
+    while part := file.read(2**20):
+        if data.tell() + len(part) > max_bytes:
+            raise _too_large(max_bytes, name)
+        data.write(part)
+    return data.getvalue()
+
+
+def _too_large(max_bytes: int, name: str) -> OSError:
+    return OSError(errno.EFBIG, f"it is larger than {max_bytes / 2**20:,g} MiB", name)
 
 
 def sync_directory(directory: Path) -> None:

@@ -14,8 +14,9 @@ from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import text_of
-from p2pledger.storage.files import remove_durably, sync_directory, write_durably
+from p2pledger.storage.files import read_bounded, remove_durably, sync_directory, write_durably
 
 HOLDS_FOLDER: Final = "holds"
 _HOLD_FILE: Final = "hold.json"
@@ -43,11 +44,11 @@ def lowest_hold(directory: Path) -> Hold | None:
     holds = []
     for path in sorted((directory / HOLDS_FOLDER).glob(f"*/{_HOLD_FILE}")):
         try:
-            found = json.loads(text_of(path.read_bytes(), str(path)))
+            found = parse_json(text_of(read_bounded(path), str(path)))
             holds.append(Hold(str(found["holder"]), max(0, int(found["height"])), path))
         except FileNotFoundError:
             continue
-        except (OSError, InvalidInput, ValueError, TypeError, KeyError, OverflowError, RecursionError):
+        except (OSError, InvalidInput, ValueError, TypeError, KeyError, OverflowError):
             holds.append(Hold("a hold that cannot be read", 0, path))
     return min(holds, key=lambda hold: hold.height, default=None)
 

@@ -19,6 +19,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
 from p2pledger.primitives.schema.forms import OPTIONAL
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.web.chain import OperationLine, operation_lines
 from p2pledger.web.draft_store import Waiting
 from p2pledger.web.read_context import NO_KEY, Look
@@ -149,11 +150,11 @@ def _as_the_ledger_asks(look: Look, given: Draft) -> Draft:
 def _operations(look: Look, body: bytes) -> list[tuple[str, dict[str, Any]]]:
     """From ``{"operations": [{"operation": "transfer", "fields": {...}}]}``."""
     try:
-        found = [(line["operation"], dict(line["fields"].items())) for line in json.loads(body)["operations"]]
+        found = [(line["operation"], dict(line["fields"].items())) for line in parse_json(body)["operations"]]
         if len(found) > _MOST_OPERATIONS or not all(type(name) is str for name, _ in found):
             raise ValueError(f"there are at most {_MOST_OPERATIONS} operations, each named by a text")
         json.dumps(found, ensure_ascii=False).encode()  # JSON can write half of a character, and UTF-8 cannot.
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
+    except (ValueError, TypeError, KeyError, AttributeError) as error:
         hint = 'Write {"operations": [{"operation": "transfer", "fields": {"source": "broker-1", ...}}]}'
         raise InvalidInput("these are no operations", why=ascii(error)[:200], hint=hint, code="malformed") from None
     if look.scope.key == NO_KEY:

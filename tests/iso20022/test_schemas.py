@@ -37,7 +37,12 @@ GOOD = example("2026-03-02").decode()
         ("001.11", "001.09", "sese.023.001.09"),
         ("<Document", '<!DOCTYPE d [<!ENTITY a "b">]><Document', "DOCTYPE"),
         ("APMT", "FREE", "only then"),
-        pytest.param("SELL-1", "<a>" * 20_000 + "</a>" * 20_000, "not in the schema", id="deep"),
+        pytest.param("SELL-1", "<a>" * 20_000 + "</a>" * 20_000, "more than 64 levels deep", id="deep"),
+        pytest.param("SELL-1", f'<a xmlns="{"u" * 120_000}">{"<b/>" * 20_000}</a>', "than 256", id="long namespace"),
+        pytest.param("SELL-1", f'<p:a xmlns:p="{"u" * 257}"/>', "than 256 characters", id="long prefixed namespace"),
+        pytest.param("SELL-1", f"<{'a' * 257}/>", "than 256 characters", id="long name"),
+        pytest.param("SELL-1", f'<a {"b" * 257}=""/>', "than 256 characters", id="long attribute"),
+        ("UTF-8", "punycode", "unknown encoding"),
         pytest.param("SELL-1", "x" * 300_000, "more than 262,144 bytes", id="long"),
     ],
 )

@@ -142,8 +142,8 @@ def test_a_file_whose_bytes_were_changed_is_named(tmp_path: Path) -> None:
 
 
 def test_a_field_without_end_is_named(tmp_path: Path) -> None:
-    with pytest.raises(InvalidInput, match="field larger than field limit"):
-        list(read_bars(write(tmp_path, "x" * 200_000)))
+    with pytest.raises(InvalidInput, match="a row has more than 262,144 characters"):
+        list(read_bars(write(tmp_path, "x" * 300_000)))
 
 
 def test_a_file_that_cannot_be_read_is_not_called_a_bad_bar(tmp_path: Path) -> None:

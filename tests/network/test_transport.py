@@ -60,6 +60,7 @@ class Node:
         admit: Callable[[Identity], tuple[str, str] | None] = lambda identity: None,
         queue_limit_bytes: int = 1_048_576,
         clock_us: Callable[[], int] | None = None,
+        **limits: int,
     ) -> None:
         self.events: list[Event] = []
         self.log: list[LogLine] = []
@@ -76,6 +77,7 @@ class Node:
             log=lambda level, event, fields: self.log.append((level, event, dict(fields))),
             queue_limit_bytes=queue_limit_bytes,
             clock_us=clock_us,
+            **limits,
         )
 
     async def _deliver(self, events: Sequence[Event]) -> None:

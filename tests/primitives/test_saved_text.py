@@ -60,7 +60,7 @@ def test_json_is_read_from_any_of_them_and_says_what_is_wrong() -> None:
     for wrong, why in (
         (text.replace(",", ""), "line 3 column 2"),
         ('{"weight": 1, "weight": 2}', "'weight' stands twice in one object"),
-        ("[" * 100_000, "recursion"),
+        ("[" * 100_000, "64 levels deep"),
     ):
         with pytest.raises(InvalidInput, match="this is no proposal") as caught:
             json_of(wrong.encode(), "file.json", "proposal")

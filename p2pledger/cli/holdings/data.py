@@ -229,7 +229,9 @@ def sql(
     if as_json and form is not ResultFormat.TABLE:
         raise InvalidInput(f"--json and --format {form} exclude each other", code="usage")
     if query == "-":
-        query = text_of(sys.stdin.buffer.read(), "stdin")
+        from p2pledger.storage.files import read_stream
+
+        query = text_of(read_stream(sys.stdin.buffer, "stdin"), "stdin")
     with (
         closing(Session(Limits(seconds, memory_mib))) as session,
         selected(directory, node, reader, first, last, asset, party) as (folder, source),

@@ -46,9 +46,10 @@ def read_network(path: Path) -> str:
     from p2pledger.network.topology import Topology
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.text.saved_text import text_of
+    from p2pledger.storage.files import read_bounded
 
     try:
-        data = path.read_bytes()
+        data = read_bounded(path)
     except OSError as error:
         why = error.strerror or str(error)
         raise InvalidInput("the network cannot be read", where=str(path), why=why, code="usage") from None

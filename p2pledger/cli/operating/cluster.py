@@ -215,13 +215,13 @@ def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: 
 
 
 def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
-    import json
     import os
     import subprocess
 
     from p2pledger.cluster.control import running_state
     from p2pledger.cluster.directory import refuse_foreign
     from p2pledger.primitives.errors import P2PLedgerError
+    from p2pledger.primitives.text.parsers import parse_json
     from p2pledger.server.children import module_command
 
     refuse_foreign(directory)
@@ -260,7 +260,7 @@ def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
     except KeyboardInterrupt:
         process.terminate()
         raise
-    answer = json.loads(line) if line else {}
+    answer = parse_json(line) if line else {}
     if not answer.get("ok"):
         process.wait()
     if "error" in answer:

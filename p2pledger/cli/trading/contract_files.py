@@ -402,8 +402,9 @@ def _for_each(
     error of an only one ends the command."""
     from p2pledger.contracts.reading import contracts_in, read_contract
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.storage.files import read_bounded
 
-    contracts, failed = contracts_in(file.read_bytes(), str(file)), 0
+    contracts, failed = contracts_in(read_bounded(file), str(file)), 0
     for name, given in contracts.items():
         try:
             do(read_contract(name, given, str(file)))

@@ -6,6 +6,7 @@ Where a session with a key is open, another one is refused (``duplicate_session`
 after 0.1 s, doubling up to 3 s, and at once when a new address is told. ``dial`` calls an address once, whoever listens
 there: that is for addresses that were found (``discovery.py``), of which no key is known. At most 1,024 sessions
 are open; the last 64 places are for those that this node dials, so that callers in masses do not keep it from that.
+One address gets only a share of the sessions and of the handshakes (``callers.py``).
 
 What is sent to many is written by one task: the first frame that comes into an empty queue wakes it, it runs when the
 task that sends has come to its end, and then writes for each such session, without waiting, what the socket takes, up
@@ -19,7 +20,7 @@ calls ``flush`` for each session that it has sent to.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Final
@@ -39,6 +40,7 @@ from p2pledger.network.effects import (
 )
 from p2pledger.network.handshake import Admission, LocalEnd
 from p2pledger.network.shaping import Link
+from p2pledger.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Caller, Callers
 from p2pledger.network.transport.opening import Address, CannotConnect, LogLine, connect, open_session
 from p2pledger.network.transport.poller import Poller
 from p2pledger.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Counters, Ending, Session
@@ -58,7 +60,9 @@ _LAST_RETRY_S: Final = 3.0
 _SHUNNED: Final = ("shunned", "this node was told to have no session with that one")
 """Code and sentence for nodes with which there is to be no session."""
 MAX_HANDSHAKES: Final = 64
-"""Most unknown callers at the same time; the others wait in the kernel's queue."""
+"""Most handshakes with callers at the same time; the others wait."""
+_TURN_WITHIN_S: Final = 10.0
+"""Longest wait of a caller for its handshake to begin. A node or client has given up by then."""
 MAX_SESSIONS: Final = 1_024
 """Most open sessions."""
 _KEPT_FOR_DIALLED: Final = 64
@@ -91,6 +95,7 @@ class Sessions:
         queue_limit_bytes: int = QUEUE_LIMIT_BYTES,
         clock_us: Callable[[], int] | None = None,
         max_sessions: int = MAX_SESSIONS,
+        max_sessions_per_address: int = MAX_SESSIONS_PER_ADDRESS,
     ) -> None:
         """``clock_us``: hand out ``TimedReceived``, with the times of a frame's first and last bytes by this clock."""
         self._local = local
@@ -108,7 +113,9 @@ class Sessions:
         self._shunned: frozenset[bytes] = frozenset()
         self._called: dict[bytes, _Called] = {}
         self._listeners: list[trio.SocketListener] = []
-        self._handshakes = trio.Semaphore(MAX_HANDSHAKES)
+        self._callers = Callers(max_sessions_per_address, MAX_HANDSHAKES)
+        self._pending = 0
+        self._room = trio.lowlevel.ParkingLot()
         self._nursery: trio.Nursery | None = None
         self._polled: tuple[Poller, Callable[[Sequence[Received]], None]] | None = None
         self._with_work: list[Session] = []
@@ -263,19 +270,35 @@ class Sessions:
     async def _accept(self, listener: trio.SocketListener) -> None:
         assert self._nursery is not None
         while True:
-            await self._handshakes.acquire()
+            # Waiting callers use the file descriptors that sessions leave. Further ones wait in the kernel's queue.
+            while self._pending >= max(MAX_HANDSHAKES, MAX_SESSIONS - len(self._sessions)):
+                await self._room.park()
             try:
                 raw = await listener.accept()
             except OSError as error:  # No file descriptor left, most likely: those that close will give some back.
-                self._handshakes.release()
                 self._log("error", "accept_failed", (("sentence", str(error)),))
                 await trio.sleep(_FIRST_RETRY_S)
                 continue
+            self._pending += 1
             self._nursery.start_soon(self._answer, raw)
 
     async def _answer(self, raw: trio.SocketStream) -> None:
-        with suppress(P2PLedgerError):  # It is in the log.
-            await self._converse(raw, is_server=True, expected_key=None)
+        # The errors of a handshake are in the log.
+        with raw.socket, self._callers.connection(raw) as caller, ExitStack() as pending, suppress(P2PLedgerError):
+            pending.callback(self._leave_pending)
+            if caller.pending >= caller.limit:
+                caller.refused += 1
+                if caller.refused.bit_count() == 1:  # 1, 2, 4, 8, ...: a flood fills no log.
+                    self._log("warning", "too_many_connections", (("address", caller.group), ("count", caller.refused)))
+                return
+            with trio.move_on_after(_TURN_WITHIN_S) as waiting:
+                await self._callers.begin_handshake(caller, pending)
+            if not waiting.cancelled_caught:
+                await self._converse(raw, is_server=True, expected_key=None, caller=caller, opened=pending.close)
+
+    def _leave_pending(self) -> None:
+        self._pending -= 1
+        self._room.unpark_all()
 
     async def _dial(self, key: bytes, called: _Called) -> None:
         retry_s, last_code = _FIRST_RETRY_S, ""
@@ -328,12 +351,16 @@ class Sessions:
         expected_key: bytes | None,
         called: Address | None = None,
         met: list[bytes] | None = None,
+        caller: Caller | None = None,
+        opened: Callable[[], None] | None = None,
     ) -> None:
         """One session from its handshake to its end. Errors are those of open_session.
 
         ``met`` gets the node key of the other end as soon as it is proved, whether there will be a session or not.
+        ``opened`` is called when the handshake has succeeded.
         """
         held: list[bytes] = []
+        counted: list[Caller] = []
 
         def admit(identity: Identity) -> tuple[str, str] | None:
             if met is not None:
@@ -341,6 +368,8 @@ class Sessions:
             kept = min(_KEPT_FOR_DIALLED, self._max_sessions // 4) if is_server else 0
             if len(self._sessions) >= self._max_sessions - kept:
                 return "too_many_sessions", f"{len(self._sessions)} sessions are open here"
+            if caller is not None and caller.sessions >= caller.limit:
+                return "too_many_sessions", f"{caller.sessions} sessions from {caller.group} are open here"
             if identity.node_key in self._shunned:
                 return _SHUNNED
             is_node = identity.role != CLIENT
@@ -350,23 +379,24 @@ class Sessions:
             if refusal is None and is_node:
                 self._taken.add(identity.node_key)
                 held.append(identity.node_key)
+            if refusal is None and caller is not None:
+                caller.sessions += 1
+                counted.append(caller)
             return refusal
 
         try:
-            try:
-                session = await open_session(
-                    raw,
-                    self._local,
-                    self._certificate,
-                    is_server=is_server,
-                    admit=admit,
-                    expected_key=expected_key,
-                    log=self._log,
-                    queue_limit_bytes=self._queue_limit_bytes,
-                )
-            finally:
-                if is_server:
-                    self._handshakes.release()
+            session = await open_session(
+                raw,
+                self._local,
+                self._certificate,
+                is_server=is_server,
+                admit=admit,
+                expected_key=expected_key,
+                log=self._log,
+                queue_limit_bytes=self._queue_limit_bytes,
+            )
+            if opened is not None:
+                opened()
             number = next(self._numbers)
             self._sessions[number] = session
             session.clock_us = self._clock_us
@@ -399,6 +429,8 @@ class Sessions:
             await self._deliver([SessionClosed(number)])
         finally:
             self._taken.difference_update(held)
+            for one in counted:
+                one.sessions -= 1
 
     async def _run_session(self, number: int, session: Session) -> Ending:
         clock_us = self._clock_us

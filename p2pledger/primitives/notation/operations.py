@@ -25,7 +25,6 @@ ask for one. Every error is an InvalidInput that names the field.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -51,6 +50,7 @@ from p2pledger.primitives.schema.forms import (
     Text,
     operation_name,
 )
+from p2pledger.primitives.text.parsers import parse_json
 
 __all__ = [
     "NAMES",
@@ -199,7 +199,7 @@ def _value(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) 
 
 def _json(name: str, text: str) -> Plain:
     try:
-        return json.loads(text)
+        return parse_json(text)
     except ValueError as error:
         raise InvalidInput(f"field {name} is not JSON", why=str(error), code="bad_field") from None
 

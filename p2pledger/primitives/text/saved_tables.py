@@ -10,13 +10,13 @@ numbers in the file, since 11,885 alone is ambiguous. If they do not decide it, 
 
 from __future__ import annotations
 
-import csv
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.parsers import MAX_NAME_LENGTH, CsvRows
 from p2pledger.primitives.text.typed_text import narrow, plain_number
 
 __all__ = ["Line", "Table"]
@@ -24,6 +24,7 @@ __all__ = ["Line", "Table"]
 _SEPARATORS: Final = (",", ";", "\t", "|")
 _FURTHEST_HEADER: Final = 50
 """Lines in which the header is looked for."""
+_MAX_NUMBER_LENGTH: Final = 100
 _POINT_OR_COMMA: Final = "Save it with a point before the decimals, as in 11.885"
 
 
@@ -76,7 +77,7 @@ class Table:
             if number > _FURTHEST_HEADER:
                 break
             for separator in _SEPARATORS:
-                names = [_folded(cell) for cell in _cells(line, separator)]
+                names = [_folded(cell) if len(cell) <= MAX_NAME_LENGTH else "" for cell in _cells(line, separator)]
                 places = {name: names.index(folded) for folded, name in wanted.items() if folded in names}
                 if len(places) == len(wanted):
                     for folded, name in wanted.items():
@@ -94,14 +95,14 @@ class Table:
         lines = _lines(self.text)
         for _ in range(header):
             next(lines)
-        reader = csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
+        reader = CsvRows(lines, delimiter=separator, skipinitialspace=True, strict=True)
         while True:
-            begins = header + reader.line_num + 1
+            begins = header + reader.line_count + 1
             try:
                 row = next(reader)
             except StopIteration:
                 return
-            except csv.Error as error:
+            except ValueError as error:
                 raise self.fault(begins, str(error)) from None
             if any(cell.strip() for cell in row):
                 yield begins, row
@@ -111,6 +112,8 @@ class Table:
     def _number(self, line: int, name: str, cell: str, point: str) -> str:
         if not cell:
             raise self.fault(line, f"column {name} is empty")
+        if len(cell) > _MAX_NUMBER_LENGTH:
+            raise self.fault(line, f"{name} has more than {_MAX_NUMBER_LENGTH} characters, which is no number")
         if scientific := re.fullmatch(r"(\d)[.,]?(\d*)E\+?(\d{1,2})", cell, re.IGNORECASE):
             first, others, power = scientific[1], scientific[2], int(scientific[3])
             if name in self.wholes and len(others) >= power and not others[power:].strip("0"):
@@ -150,6 +153,8 @@ class Table:
 
 def _fits(cell: str, point: str, *, is_whole: bool) -> bool:
     """Whether a cell is a number with this mark before its decimals."""
+    if len(cell) > _MAX_NUMBER_LENGTH:
+        return False
     try:
         number = plain_number(cell, point)
     except ValueError:
@@ -165,8 +170,8 @@ def _folded(name: str) -> str:
 def _cells(line: str, separator: str) -> list[str]:
     """The cells of a line by itself; none where it is no row."""
     try:
-        return next(csv.reader([line], delimiter=separator, skipinitialspace=True), [])
-    except csv.Error:
+        return next(CsvRows([line], delimiter=separator, skipinitialspace=True), [])
+    except ValueError:
         return []
 
 

@@ -12,12 +12,12 @@ from __future__ import annotations
 import codecs
 import json
 import re
-import tomllib
 import unicodedata
 from collections.abc import Callable
 from typing import Any, Final
 
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.parsers import parse_json, parse_toml, unique_names
 
 __all__ = ["json_of", "spoilt", "text_of", "text_value", "toml_of", "whole_number"]
 
@@ -117,26 +117,17 @@ def json_of(
     """
     text = text_of(data, where, error=error, code=code)
     try:
-        return json.loads(text, object_pairs_hook=_unique, parse_float=decimal)
-    except (ValueError, RecursionError) as fault:
+        return parse_json(text, make_object=unique_names, decimal=decimal)
+    except ValueError as fault:
         why = f"it is not JSON: {fault}"
         hint = _lookalikes(text, str(fault))
         raise error(f"this is no {what}", where=where, why=why, hint=hint, code=code) from None
 
 
-def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    values = dict(pairs)
-    if len(values) != len(pairs):
-        names = [name for name, _ in pairs]
-        twice = next(name for name in names if names.count(name) > 1)
-        raise ValueError(f"{twice!r} stands twice in one object")
-    return values
-
-
 def text_value(value: Any, what: str) -> str:
     """A text of a JSON file. ValueError for anything else, and for an empty one."""
     if not isinstance(value, str) or not value.strip():
-        raise ValueError(f"{what} is {json.dumps(value)}, which is no text")
+        raise ValueError(f"{what} is {_short(json.dumps(value))}, which is no text")
     return value
 
 
@@ -145,7 +136,7 @@ def whole_number(value: Any, what: str) -> int:
     if type(value) is float and value.is_integer():
         return int(value)
     if type(value) is not int:
-        raise ValueError(f"{what} is {json.dumps(value)}, which is no whole number")
+        raise ValueError(f"{what} is {_short(json.dumps(value))}, which is no whole number")
     return value
 
 
@@ -154,17 +145,22 @@ def toml_of(
 ) -> dict[str, Any]:
     """The tables of a TOML file. ``what`` it should be, for the error."""
     try:
-        return tomllib.loads(text)
-    except tomllib.TOMLDecodeError as fault:
+        return parse_toml(text)
+    except ValueError as fault:
         hint = _lookalikes(text, str(fault))
-        raise error(f"{what} is not TOML", where=where, why=str(fault), hint=hint, code=code) from None
+        raise error(f"{what} is not TOML", where=where, why=_short(str(fault)), hint=hint, code=code) from None
+
+
+def _short(text: str) -> str:
+    """Cut the middle out of a long text: a parser names the line at the end."""
+    return text if len(text) <= 200 else f"{text[:120]}...{text[-60:]}"
 
 
 def _lookalikes(text: str, fault: str) -> str:
     """What only looks like a mark in the faulty line, as web pages and word processors write it."""
     found = re.search(r"line (\d+)", fault)
-    line = "".join(text.split("\n")[int(found[1]) - 1 : int(found[1])]) if found else ""
-    for letter in line:
+    line = "".join(text.split("\n", int(found[1]))[int(found[1]) - 1 : int(found[1])]) if found else ""
+    for letter in dict.fromkeys(line):
         plain = unicodedata.normalize("NFKC", letter).translate(_QUOTES)
         if letter != plain and plain in _MARKS_OF_SYNTAX:
             return f"The line has a {unicodedata.name(letter).lower()} where {plain!r} should be"

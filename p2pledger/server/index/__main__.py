@@ -64,6 +64,7 @@ async def _run(directory: Path) -> None:
             admit=lambda identity: service.admit(identity),
             deliver=lambda events: service.deliver(events),
             log=lambda level, event, fields: None,
+            max_sessions_per_address=config.max_sessions_per_address,
         )
         service = Service(genesis, keypair.public_key, finals, index, follower, nursery, sessions.send, sessions.end)
         port = await sessions.listen(config.listen_host, config.index_port)

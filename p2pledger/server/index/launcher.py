@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import Any, Final
 
 import trio
 
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.server.children import module_command
 from p2pledger.server.config import KEY_FILE
 from p2pledger.signers.encrypted import environment_for
@@ -75,7 +75,7 @@ async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: 
 def _object_in(line: bytes) -> dict[str, Any]:
     """What it tells; anything else is a note."""
     try:
-        said = json.loads(line)
+        said = parse_json(line)
     except ValueError:
         said = None
     return said if isinstance(said, dict) else {"note": line.decode("utf-8", "replace")}

@@ -1,0 +1,149 @@
+"""The only callers of the JSON, TOML and CSV parsers. XML has its own in ``iso20022/schemas.py``.
+
+The parsers of the standard library have no limits: they recurse, tomllib takes quadratic time for a dotted key, and a
+few bytes of input can become a large object. So a text is measured before it is parsed. Every fault is a ValueError.
+"""
+
+from __future__ import annotations
+
+import csv
+import json
+import re
+import tomllib
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from itertools import accumulate
+from typing import Any, Final
+
+MAX_DOCUMENT_BYTES: Final = 64 * 2**20
+"""Of JSON or TOML. A decoded text is measured in characters."""
+MAX_TABLE_BYTES: Final = 2**30
+"""Of a CSV file that is read whole."""
+MAX_DEPTH: Final = 64
+MAX_NAME_LENGTH: Final = 1_024
+MAX_JSON_VALUES: Final = 4_000_000
+MAX_TOML_TOKENS: Final = 1_000_000
+MAX_ROW_LENGTH: Final = 262_144
+
+_TOO_DEEP: Final = f"it is nested more than {MAX_DEPTH} levels deep"
+_STEPS: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
+_ONLY_BRACKETS: Final = bytes(byte for byte in range(256) if chr(byte) not in _STEPS)
+_TOML_TOKEN: Final = re.compile(
+    r"""#[^\n]*|"{3}.*?(?:"{3,5}|\Z)|'{3}.*?(?:'{3,5}|\Z)|"[^"\n]*"?|'[^'\n]*'?|[\w-]+|\n\s*|\S""", re.DOTALL
+)
+
+
+def unique_names(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Return a JSON object, refusing a repeated name: programs differ in which of the two they take."""
+    values = dict(pairs)
+    if len(values) != len(pairs):
+        [(twice, _)] = Counter(name for name, _ in pairs).most_common(1)
+        raise ValueError(f"{twice[:60]!r} stands twice in one object")
+    return values
+
+
+def parse_json(
+    text: str | bytes | bytearray,
+    *,
+    make_object: Callable[[list[tuple[str, Any]]], Any] = dict,
+    decimal: Callable[[str], Any] = float,
+) -> Any:
+    """Return the value of a JSON text. ``decimal`` converts the numbers that have a fraction or an exponent."""
+    _check_size(len(text))
+    if not isinstance(text, str):
+        text = text.decode(json.detect_encoding(text), "surrogatepass")
+    if len(text) > MAX_JSON_VALUES or text.count("[") + text.count("{") > MAX_DEPTH:
+        _check_json_structure(text)
+
+    def checked(pairs: list[tuple[str, Any]]) -> Any:
+        _check_names(name for name, _ in pairs)
+        return make_object(pairs)
+
+    return json.loads(text, object_pairs_hook=checked, parse_float=decimal)
+
+
+def _check_json_structure(text: str) -> None:
+    too_many = ValueError(f"it has more than {MAX_JSON_VALUES:,} values")
+    text = _without_escapes(text)
+    if text.count('"') > 4 * MAX_JSON_VALUES:  # A value has a name and may be a string.
+        raise too_many
+    syntax = re.sub(r'"[^"]*"?', "", text)
+    brackets = syntax.encode("ascii", "ignore").translate(None, _ONLY_BRACKETS).decode()
+    if syntax.count(",") + len(brackets) // 2 > MAX_JSON_VALUES:
+        raise too_many
+    if max(accumulate(map(_STEPS.__getitem__, brackets)), default=0) > MAX_DEPTH:
+        raise ValueError(_TOO_DEEP)
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """Return the tables of a TOML text."""
+    _check_size(len(text))
+    depth = dots = 0
+    for count, found in enumerate(_TOML_TOKEN.finditer(_without_escapes(text)), start=1):
+        first = text[found.start()]
+        depth += _STEPS.get(first, 0)
+        dots = 0 if first in "=,\n" else dots + (first == ".")
+        if max(depth, dots) > MAX_DEPTH:
+            raise ValueError(_TOO_DEEP)
+        if count > MAX_TOML_TOKENS:
+            raise ValueError(f"it has more than {MAX_TOML_TOKENS:,} tokens")
+        if first not in "#\n\"'" and found.end() - found.start() > MAX_NAME_LENGTH:
+            raise ValueError(f"a name or number has more than {MAX_NAME_LENGTH:,} characters")
+    tables = tomllib.loads(text)
+    _check_toml_value(tables, 1)
+    return tables
+
+
+def _check_toml_value(value: object, depth: int) -> None:
+    """Headers, dotted keys and brackets add up, which only the result shows."""
+    if isinstance(value, dict):
+        _check_names(value)
+        value = list(value.values())
+    if isinstance(value, list):
+        if depth > MAX_DEPTH:
+            raise ValueError(_TOO_DEEP)
+        for item in value:
+            _check_toml_value(item, depth + 1)
+
+
+class CsvRows:
+    """The rows of CSV lines. ``line_count`` is the number of lines read so far: a quoted cell may span several."""
+
+    def __init__(self, lines: Iterable[str], *, max_row_length: int = MAX_ROW_LENGTH, **dialect: Any) -> None:
+        self.line_count = self._row_length = 0
+        self._max_row_length = max_row_length
+        csv.field_size_limit(max(csv.field_size_limit(), max_row_length))  # It is one setting for the whole process.
+        self._reader = csv.reader(self._measured(lines), **dialect)
+
+    def _measured(self, lines: Iterable[str]) -> Iterator[str]:
+        for line in lines:
+            self.line_count += 1
+            self._row_length += len(line)
+            if self._row_length > self._max_row_length:
+                raise ValueError(f"a row has more than {self._max_row_length:,} characters")
+            yield line
+
+    def __iter__(self) -> CsvRows:
+        return self
+
+    def __next__(self) -> list[str]:
+        self._row_length = 0
+        try:
+            return next(self._reader)
+        except csv.Error as error:
+            raise ValueError(str(error)) from None
+
+
+def _without_escapes(text: str) -> str:
+    """Return a text of the same length in which every double quote begins or ends a string."""
+    return text.replace("\\\\", "__").replace('\\"', "__")
+
+
+def _check_size(size: int) -> None:
+    if size > MAX_DOCUMENT_BYTES:
+        raise ValueError(f"it is larger than {MAX_DOCUMENT_BYTES // 2**20} MiB")
+
+
+def _check_names(names: Iterable[str]) -> None:
+    if max(map(len, names), default=0) > MAX_NAME_LENGTH:
+        raise ValueError(f"a name has more than {MAX_NAME_LENGTH:,} characters")
