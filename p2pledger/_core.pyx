@@ -232,6 +232,7 @@ cdef extern from "p2l.h" nogil:
         uint8_t *leaves
         size_t size
     int p2l_sweep_rows(p2l_state *state, unsigned table, p2l_sweep *sweep)
+    int p2l_index_instructions(p2l_state *state, const p2l_state *before, const p2l_state *after, int *is_done)
 
 cdef extern from "messagepack.h" nogil:
     struct p2l_reader:
@@ -1752,6 +1753,27 @@ cdef class Branch(_State):
             return sweep.cost, copied(sweep.after, sweep.after_size), sweep.earliest_ms, leaves
         finally:
             free(sweep.leaves)
+            self.leave()
+
+    def index_instructions(self, before, after):
+        """Updates the indexes of instructions by what differs between two versions. False: it is left to the caller."""
+        cdef Version older = as_version(before), newer = as_version(after)
+        cdef p2l_state *state = self.enter()
+        cdef p2l_state *old_rows = NULL
+        cdef p2l_state *new_rows = NULL
+        cdef int status, is_done = 0
+        try:
+            old_rows = older.enter()
+            new_rows = newer.enter()
+            with nogil:
+                status = p2l_index_instructions(state, old_rows, new_rows, &is_done)
+            self.finish(status)
+            return is_done != 0
+        finally:
+            if new_rows != NULL:
+                newer.leave()
+            if old_rows != NULL:
+                older.leave()
             self.leave()
 
     def commit(self):

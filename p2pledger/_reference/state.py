@@ -412,6 +412,17 @@ class Branch:
                 as_uint64(value, name)
         return 0, after, 2**64 - 1, []
 
+    def index_instructions(self, before: Version, after: Version) -> bool:
+        """Updates the indexes of instructions by what differs between two versions. False: it is left to the caller.
+
+        This one always leaves it (ledger/market/features/indexes/maintenance.py).
+        """
+        versions = _as_version(before), _as_version(after)
+        with self._owned():
+            for version in versions:
+                version.root()
+        return False
+
     def commit(self) -> Version:
         """Freezes the branch into a version. The branch is closed after it."""
         with self._owned() as tables:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Generic, TypeVar
+from dataclasses import dataclass, replace
+from typing import Any, Final, Generic, TypeVar, cast
 
 import trio
 
@@ -16,6 +16,7 @@ from p2pledger.primitives.chain.capacity import Capacity
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
 from p2pledger.primitives.responses.evidence import EvidenceList
 from p2pledger.primitives.responses.fails import FailRules, Penalties
@@ -25,6 +26,16 @@ from p2pledger.primitives.responses.history import IndexAnswer
 from p2pledger.primitives.responses.keys import DraftLine, DraftList, Recovery
 from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, Losses, NettingMarket
 from p2pledger.primitives.responses.obligations import Obligations
+from p2pledger.primitives.responses.pages import (
+    ActionsPage,
+    BeneficiariesPage,
+    BreaksPage,
+    ContractsPage,
+    IncomePage,
+    PositionsPage,
+    TasksPage,
+    joined,
+)
 from p2pledger.primitives.responses.queries import (
     AssetsAnswer,
     BatchAnswer,
@@ -80,6 +91,9 @@ __all__ = ["Questions", "Viewed"]
 
 _T = TypeVar("_T")
 _ReplyT = TypeVar("_ReplyT", bound=Reply)
+_CUT_LISTS: Final = ("actions", "breaks", "contracts", "income")
+"""The released views that end after ``_CUT_LINES`` lines."""
+_CUT_LINES: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -269,6 +283,32 @@ class Questions(Connection):
             answer = await self._reply(ViewAnswer, "view", name, arguments)
         return Viewed(answer.height, answer.state_root, unpack(kind, answer.statement))
 
+    async def _joined(self, kind: type[_T], page: type[Any], name: str, *arguments: Value) -> Viewed[_T]:
+        """Return one reply if it holds the whole list, else all pages, with the height of the last one."""
+        first: Viewed[Any] | None = None
+        try:
+            ask = self._contracts(name, *arguments) if kind is Contracts else self.view(kind, name, *arguments)
+            first = cast("Viewed[Any]", await ask)
+            if name not in _CUT_LISTS or len(first.statement.lines) < _CUT_LINES:
+                return first
+        except RequestFailed as refusal:
+            if refusal.code != "too_large":
+                raise
+        try:
+            answer = await self.view(page, f"{name}_page", *arguments, b"")
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_view" or first is None:
+                raise
+            return first  # Nodes of earlier releases have no pages.
+        pages, after = [answer.statement], b""
+        while answer.statement.next:
+            if answer.statement.next <= after:
+                raise PeerFault(f"the cursor of the view {name}_page does not advance", code="malformed")
+            after = answer.statement.next
+            answer = await self.view(page, f"{name}_page", *arguments, after)
+            pages.append(answer.statement)
+        return replace(answer, statement=joined(kind, pages))
+
     async def capacity(self) -> Viewed[Capacity]:
         """What a block may hold, the parameters that a vote may change, and the state of elastic capacity."""
         return await self.view(Capacity, "capacity")
@@ -276,7 +316,7 @@ class Questions(Connection):
     @checked
     async def positions(self, subject: Account) -> Viewed[Positions]:
         """The holdings of an account, or of all accounts of a party, by bucket, with the orders that reach them."""
-        return await self.view(Positions, "positions", subject)
+        return await self._joined(Positions, PositionsPage, "positions", subject)
 
     @checked
     async def investor(self, reader: Account, party: Account) -> Viewed[Investor]:
@@ -286,7 +326,7 @@ class Questions(Connection):
     @checked
     async def beneficiaries(self, reader: Account, account: Account, asset: AssetName) -> Viewed[Beneficiaries]:
         """Who stands behind an omnibus holding, for those who may know it."""
-        return await self.view(Beneficiaries, "look_through", reader, account, asset)
+        return await self._joined(Beneficiaries, BeneficiariesPage, "look_through", reader, account, asset)
 
     @checked
     async def instruction(self, identifier: Reference) -> Viewed[InstructionStatement]:
@@ -321,7 +361,7 @@ class Questions(Connection):
     @checked
     async def tasks(self, party: Account) -> Viewed[Tasks]:
         """What waits for a party: affirmations, holds, payments, with their deadlines."""
-        return await self.view(Tasks, "tasks", party)
+        return await self._joined(Tasks, TasksPage, "tasks", party)
 
     async def money_supply(self) -> Viewed[MoneySupply]:
         """All money: issued, attested, circulating; mirrors are shown and do not count."""
@@ -364,7 +404,7 @@ class Questions(Connection):
     @checked
     async def breaks(self, asset: AssetName = b"", *, with_closed: bool = False) -> Viewed[Breaks]:
         """Mirrors (one, or all) that do not hold what their registers outside do; ``with_closed``: or did not."""
-        return await self.view(Breaks, "breaks", asset, with_closed)
+        return await self._joined(Breaks, BreaksPage, "breaks", asset, with_closed)
 
     @checked
     async def evidence(self, *, after: bytes = b"") -> Viewed[EvidenceList]:
@@ -374,12 +414,12 @@ class Questions(Connection):
     @checked
     async def actions(self, asset: AssetName) -> Viewed[Actions]:
         """The corporate actions of an asset: what it pays to whom, when, and what happens next."""
-        return await self.view(Actions, "actions", asset)
+        return await self._joined(Actions, ActionsPage, "actions", asset)
 
     @checked
     async def income(self, party: Account) -> Viewed[Income]:
         """What the accounts of a party are due from corporate actions that are announced and not paid yet."""
-        return await self.view(Income, "income", party)
+        return await self._joined(Income, IncomePage, "income", party)
 
     @checked
     async def netting(self, market: str) -> Viewed[NettingMarket]:
@@ -417,21 +457,21 @@ class Questions(Connection):
 
     @checked
     async def contracts(self, party: Account) -> Viewed[Contracts]:
-        """The contracts of a party's accounts that have not ended, the next to be due first, up to 1,000."""
-        return await self._contracts("contracts", party)
+        """The contracts of a party's accounts that have not ended, the next to be due first."""
+        return await self._joined(Contracts, ContractsPage, "contracts", party)
 
     @checked
     async def contract(self, contract: Reference) -> Viewed[Contracts]:
         """One contract, ended or not."""
         return await self._contracts("contract", contract)
 
-    async def _contracts(self, name: str, subject: bytes) -> Viewed[Contracts]:
+    async def _contracts(self, name: str, *arguments: Value) -> Viewed[Contracts]:
         try:
-            return await self.view(Contracts, f"{name}_with_progress", subject)
+            return await self.view(Contracts, f"{name}_with_progress", *arguments)
         except RequestFailed as refusal:
             if refusal.code != "unknown_view":
                 raise
-        return await self.view(Contracts, name, subject)  # Nodes of earlier releases have only this view.
+        return await self.view(Contracts, name, *arguments)  # Nodes of earlier releases have only this view.
 
     @checked
     async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:

@@ -44,8 +44,12 @@ async def instruction_named(
         return bytes.fromhex(text)
     lines = []
     if 0 < len(text.encode()) <= 35:
-        told = await client.instruction_list(party, by=by, reference=text, limit=100)
-        lines = [each.line for each in told.statement.lines]
+        after = b""
+        for _ in range(_MOST_PAGES):  # Without the indexes, a page may end at the row budget.
+            page = (await client.instruction_list(party, by=by, reference=text, after=after, limit=100)).statement
+            lines += [each.line for each in page.lines]
+            if not (after := page.next):
+                break
     if re.fullmatch(r"[0-9a-fA-F]{4,63}", text):
         least = int(text.ljust(64, "0"), 16)
         behind = (least - 1).to_bytes(32, "big") if least else b""

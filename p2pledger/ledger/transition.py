@@ -12,7 +12,8 @@ happen to a transaction is said in ``_execute_one``, rule by rule as in docs/ref
     6. all of its operations succeed, or none does;                       from here on it is remembered, and paid for.
 
 Before the transactions the engine's own rows are kept (``elections/``), and then what is due is done
-(``market/agenda.py``); after them the proposer of the block gets the fees and the reward.
+(``market/agenda.py``); after them the proposer of the block gets the fees and the reward, and the
+indexes of the views are updated (``market/features/indexes/``).
 
 Rule by rule in Python is slow. So a block is executed in runs: the core executes transfers, locks, releases, standing
 offers and instructions by the very same rules, those about holders, permissions and calendars included, until it meets
@@ -56,6 +57,7 @@ from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.membership import require_may_sign
 from p2pledger.ledger.market.features.drafts.rules import signed_before
+from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.ledger.market.features.settlement.fails.waiting import schedule_funded
 from p2pledger.ledger.market.features.validators.elastic import count_block
 from p2pledger.ledger.market.sweep import next_work_ms
@@ -248,6 +250,8 @@ def _execute(
         block_work += 2 * surcharges.spent if surcharges else 0
         count_block(parent, branch, place, sum(len(columns.data) for columns in batches), block_work)
         version = branch.commit()
+    version, index_faults = update_indexes(parent, version, place, in_bulk=in_bulk)
+    faults.found.extend(index_faults)
     ids = b"".join([columns.ids for columns in batches])
     joined = b"".join(all_codes)
     named = MappingProxyType(rules) if rules else _NO_RULES

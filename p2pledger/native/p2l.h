@@ -301,4 +301,9 @@ struct p2l_sweep {
 };
 int p2l_sweep_rows(struct p2l_state *state, unsigned table, struct p2l_sweep *sweep);
 
+/* Updates the indexes of instructions in `state` by what differs between two hashed states (instruction_indexes.c).
+ * *is_done is 0 if a row cannot be read. Nothing is written then, unless that row belongs to an index. */
+int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *before, const struct p2l_state *after,
+                           int *is_done);
+
 #endif

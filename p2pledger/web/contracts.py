@@ -116,7 +116,7 @@ def _flow(event: Event) -> FlowLine:
 
 def contracts(look: Look, who: Account) -> Contracts:
     """The contracts of a party that have not ended, the next to be due first."""
-    found: Contracts = look.view("contracts_with_progress", who)
+    found: Contracts = look.whole(Contracts, "contracts_page", who)
     return found
 
 

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Annotated, Final
 
 from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind, due_key
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
@@ -75,7 +76,13 @@ def open_of(look: Look, accounts: Collection[bytes], after: bytes = b"") -> Iter
     """The open trades that the reader may know, each once, with its key in the queue of due work. With ``accounts``
     only theirs, as their own side instructed them. Settled instructions have left that queue, so they cost nothing."""
     books = look.read.books
-    for key, _ in queries.rows(look.read.version, Table.DUE, after=after or None):
+    keys: Iterable[bytes] = (key for key, _ in queries.rows(look.read.version, Table.DUE, after=after or None))
+    if accounts and look.read.has_indexes:
+        own_keys = (
+            due_key(each.time_ms, each.kind, each.reference) for each in queued_instructions(look.read, accounts)
+        )
+        keys = (key for key in own_keys if key > after)
+    for key in keys:
         item = DueItem.of(key)
         row = books.row(InstructionRow, item.reference) if item.kind in _QUEUED else None
         if row is None or not row.is_open or not row.is_principal:

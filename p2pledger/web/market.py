@@ -181,7 +181,7 @@ def parties(look: Look, after: After = b"", limit: Limit = 100) -> Parties:
 def actions(look: Look, asset: AssetName) -> Actions:
     """The corporate actions of an instrument: what it pays to whom, when, and what happens next."""
     look.asset(asset)
-    found: Actions = look.view("actions", asset)
+    found: Actions = look.whole(Actions, "actions_page", asset)
     return found
 
 

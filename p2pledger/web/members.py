@@ -84,7 +84,7 @@ def tasks(look: Look, who: Account) -> Tasks:
 
 def income(look: Look, who: Account) -> Income:
     """What the accounts of a party are due from corporate actions that are not paid yet."""
-    found: Income = look.view("income", who)
+    found: Income = look.whole(Income, "income_page", who)
     return found
 
 

@@ -11,19 +11,20 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from difflib import get_close_matches
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from p2pledger.ledger.books import Readable
 from p2pledger.ledger.market.features.retention.views import explained
-from p2pledger.ledger.market.overview.views import VIEWS
+from p2pledger.ledger.market.overview.views import response_of
 from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.market.reading.readers import NotEntitled
 from p2pledger.ledger.tables import Asset, Party, ValidatorsRow
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import value_of
+from p2pledger.primitives.responses.pages import joined
 from p2pledger.primitives.schema.forms import AssetName, Field
 from p2pledger.server.config import ServerConfig
 from p2pledger.server.index.past import Past
@@ -32,6 +33,7 @@ from p2pledger.web.names import names_of
 
 __all__ = ["ANSWER_S", "NO_KEY", "Look", "TooLong", "refusals"]
 
+_T = TypeVar("_T")
 ANSWER_S: Final = 10.0
 """For which an answer is worked out."""
 NO_KEY: Final = bytes(32)
@@ -163,8 +165,7 @@ class Look:
         """Like ``view``, with the height that answered. For a retired record that is the last one that had it."""
 
         def respond(read: Reading) -> Any:
-            count, view = VIEWS[name]
-            return view(read, Fields(arguments, what=f"view {name}", count=count))
+            return response_of(read, name, arguments)
 
         def watched(state: Readable) -> Any:
             return respond(Reading(state, self.read.place, self.scope.key, self.scope))
@@ -175,6 +176,13 @@ class Look:
             except NoView as refusal:
                 last = self.past.last_height(explained(refusal, self.read.books, ()), self.height, watched)
             return last, respond(self.reading(last))
+
+    def whole(self, kind: type[_T], name: str, *arguments: Value) -> _T:
+        """Return all pages of a view as one response of the released kind."""
+        pages = [self.view(name, *arguments, b"")]
+        while pages[-1].next:
+            pages.append(self.view(name, *arguments, pages[-1].next))
+        return joined(kind, pages)
 
 
 @contextmanager

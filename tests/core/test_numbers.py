@@ -18,6 +18,7 @@ from p2pledger.ledger.market.features.netting.guarantees import Guarantee
 from p2pledger.ledger.market.features.retention.feature import PAGE_COST
 from p2pledger.ledger.market.features.retention.instructions import CORE_ROW_COST, MAX_CYCLES
 from p2pledger.ledger.market.features.retention.rows import PieceOf
+from p2pledger.ledger.market.features.settlement import indexes
 from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow
 from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
@@ -34,6 +35,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.holdings.due import DueKind, Parked
 from p2pledger.ledger.market.holdings.packed import MAX_ENTRIES
+from p2pledger.ledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage
 from p2pledger.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
@@ -49,6 +51,7 @@ from p2pledger.primitives.schema.forms import growth_of, operation_name
 
 HEADER = Path(p2pledger.__file__).parent / "native" / "generated" / "numbers.h"
 _STATUSES = (*Processing, *Matched, *Settlement)  # pending is 0 in the first and in the last
+_INDEXES = ("PARTICIPATIONS", "OPEN_INSTRUCTIONS", "REFERENCES", "SETTLED_INSTRUCTIONS", "OUTCOME_COUNTS")
 
 
 def rendered() -> str:
@@ -90,6 +93,13 @@ def rendered() -> str:
         "ACTIONS_LATE_LEG": LateLeg.kind,
         "NETTING_GUARANTEE": Guarantee.kind,
     }
+    indexed = {
+        "INDEX_PAGE": IndexPage.kind,
+        "INDEX_COUNT": IndexCount.kind,
+        "INDEX_PAGE_BYTES": PAGE_BYTES,
+        "INDEX_SUBJECT_BYTES": SUBJECT_BYTES,
+        **{f"INDEX_{name}": getattr(indexes, name).number for name in _INDEXES},
+    }
     groups = (
         ("The first rules version of each gate", {f"GATE_{gate.name}": gate.since for gate in Gate}),
         ("Operations", {name: kind.code for name, kind in operations.items()}),
@@ -110,6 +120,7 @@ def rendered() -> str:
         ("Phases of a netting cycle", {f"PHASE_{phase.name}": int(phase) for phase in cycles.Phase}),
         ("Kinds of rows of netting, and what else a cycle reads", netting),
         ("Retention, and the kinds of rows that keep an instruction in the state", retention),
+        ("The layout of indexes, and the numbers of those of instructions", indexed),
         ("Who instructs", {f"ORIGIN_{origin.name}": int(origin) for origin in Origin}),
         ("Where an instruction stands", {status.name: int(status) for status in _STATUSES}),
         ("Limits of instructions, the version of their rules, and the kind of rows with days of market claims", limits),

@@ -16,6 +16,7 @@ from p2pledger.ledger.market.features.drafts.feature import DRAFTS
 from p2pledger.ledger.market.features.escrow.feature import ESCROW
 from p2pledger.ledger.market.features.faults.feature import FAULTS
 from p2pledger.ledger.market.features.governance.feature import GOVERNANCE
+from p2pledger.ledger.market.features.indexes.feature import INDEXES
 from p2pledger.ledger.market.features.instruments.feature import INSTRUMENTS
 from p2pledger.ledger.market.features.links.feature import LINKS
 from p2pledger.ledger.market.features.netting.feature import NETTING
@@ -58,6 +59,7 @@ FEATURES: Final[tuple[Feature, ...]] = (
     REPO,
     FAULTS,
     RETENTION,
+    INDEXES,
 )
 """All features. Each imports only from those before it. Append new ones."""
 

@@ -12,6 +12,7 @@ from typing import Any, Final, Literal, Protocol, TypeAlias
 from p2pledger.ledger.books import Books, Readable, Row
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.indexes import Index
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.rule import BlockContext, Rule
 from p2pledger.ledger.tables import Table
@@ -167,6 +168,7 @@ class Feature:
     rules: Mapping[type[Operation], Rule[Any]]
     scheduled_tasks: Mapping[DueKind, Handler]
     views: tuple[View, ...]
+    indexes: tuple[Index[Any], ...]
     invariants: tuple[Invariant, ...]
     encumbrancers: tuple[Encumbrancer, ...] | NotApplicable
     tasks: Callable[[Reading, set[bytes]], Iterable[TaskLine]] | NotApplicable

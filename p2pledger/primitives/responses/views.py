@@ -79,7 +79,7 @@ __all__ = [
     "unpack",
 ]
 
-_MAX_BYTES: Final = 1_048_576
+MAX_RESPONSE_BYTES: Final = 1_048_576
 _T = TypeVar("_T")
 
 
@@ -97,7 +97,7 @@ def _packer(kind: Any) -> Callable[[object], bytes]:
 
 def unpack(kind: type[_T], data: bytes) -> _T:
     """The statement of this kind. PeerFault for whatever is none."""
-    values = decode(data, limit_bytes=_MAX_BYTES, what=kind.__name__)
+    values = decode(data, limit_bytes=MAX_RESPONSE_BYTES, what=kind.__name__)
     if type(values) is not tuple or not values or values[0] != 1:
         raise PeerFault(f"{kind.__name__} is no array of version 1", code="malformed")
     read: _T = reader_of(kind)(Fields(values[1:], what=kind.__name__, count=len(form_of(kind))))

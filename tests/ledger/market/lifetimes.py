@@ -22,6 +22,8 @@ STANDING = {
     "corporate actions": "ClaimDays ClosedActions Resumed BondRow",
     "repo": "AgreementRow AgreementOf",
     "retention": "Horizon Sweep RetiredRoot Needed FirstKept Survey",
+    # An invariant holds their entries equal to the rows in the state.
+    "indexes": "IndexPage IndexCount IndexProgress",
 }
 """Their number follows the parties, assets and agreements of a network, and not the time for which it has run."""
 

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from p2pledger.ledger.market.features.settlement.match_index import MARKER
+from p2pledger.ledger.market.features.settlement.match_index import MARKER, Search
 from p2pledger.ledger.market.features.settlement.rows import IsoReason, Matched, legs_of
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.codec import U64_MAX
@@ -77,7 +77,7 @@ def test_a_search_that_reaches_its_limit_continues_in_later_blocks(is_cancelled)
     run(world, world.now_ms + 10_000)
     assert state(world, mine.id).pair == (b"" if is_cancelled else tolerant.id)
     assert world.version.count(Table.MATCHING) == COUNT + is_cancelled
-    assert world.version.count(Table.SHARED) == 0
+    assert not any(world.books.rows(Search))
 
 
 def test_the_search_agrees_with_comparing_everything_on_both_paths():

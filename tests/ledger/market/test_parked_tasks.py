@@ -10,10 +10,9 @@ from p2pledger.ledger.market.features.faults import views
 from p2pledger.ledger.market.features.governance import progress
 from p2pledger.ledger.market.features.settlement.fails.outages import Outages
 from p2pledger.ledger.market.features.settlement.rows import Settlement
-from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.holdings.due import DueKind, Parked, ParkedFor
 from p2pledger.ledger.market.overview.views import NoView, view
 from p2pledger.ledger.rule import Refused
-from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import WithdrawAction
 from p2pledger.primitives.market.changes import SetParameter
@@ -49,6 +48,10 @@ def break_task(monkeypatch):
         world.may_fault = True
 
     return inject
+
+
+def parked_rows(world):
+    return len([*world.books.rows(Parked), *world.books.rows(ParkedFor)])
 
 
 def ask(world, kind, name, who, *arguments, reader=None):
@@ -110,7 +113,7 @@ def test_a_retried_task_is_parked_again_until_it_succeeds(stuck, monkeypatch):
     monkeypatch.undo()
     world.do(RetryTask(OPERATOR, line.task), "operator")
     world.block()
-    assert (world.free("alice", BOND), world.version.count(Table.SHARED)) == (1_000, 0)
+    assert (world.free("alice", BOND), parked_rows(world)) == (1_000, 0)
     world.refuse("unknown_task", RetryTask(BOB, line.task), "bob")
 
 
@@ -132,13 +135,13 @@ def test_all_parties_must_sign_a_cancellation(stuck):
     world.refuse("unauthorised", CancelTask(BOB, line.task), "bob")
     world.refuse("unknown_task", CancelTask(BOB, b"\xff" * 41), "bob")
     world.do(CancelTask(BOB, line.task), "bob", "alice")
-    assert (world.holding("alice", BOND).locked, world.version.count(Table.SHARED)) == (10, 0)
+    assert (world.holding("alice", BOND).locked, parked_rows(world)) == (10, 0)
 
 
 def test_a_parked_task_leaves_with_its_object(stuck):
     world, line = stuck
     world.do(ReturnEscrow(line.reference, BOB), "bob")
-    assert world.version.count(Table.SHARED) == 0
+    assert parked_rows(world) == 0
 
 
 def test_a_closed_network_shows_a_parked_task_only_to_those_concerned(stuck):

@@ -179,6 +179,11 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     closed.do(draft, "bob")
     arguments: dict[str, tuple[Value, ...]] = {
         "positions": (ALICE,),
+        "positions_page": (ALICE, b""),
+        "look_through_page": (account("carol"), ALICE, BOND, b""),
+        "tasks_page": (ALICE, b""),
+        "income_page": (ALICE, b""),
+        "contracts_page": (ALICE, b""),
         "investor": (account("carol"), ALICE),
         "look_through": (account("carol"), ALICE, BOND),
         "instruction": (trade.id,),
@@ -223,7 +228,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         answer = told.get((name, "carol"), b"")
         assert ALICE not in answer, name
         assert BOB not in answer, name
-        if name not in ("investor", "look_through"):  # where Alice would ask as Carol
+        if name not in ("investor", "look_through", "look_through_page"):  # where Alice would ask as Carol
             assert (name, "alice") in told, name
     probe = [
         encode(each.values()) for each in (Transfer(ALICE, BOB, BOND, 1), Transfer(account("carol"), BOB, BOND, 9))

@@ -8,10 +8,11 @@ asset by asset.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from p2pledger.ledger import queries
 from p2pledger.ledger.market.conditions.custody import (
     LOOK_THROUGH,
-    Beneficiary,
     allocated,
     entitlement,
     is_omnibus,
@@ -21,12 +22,15 @@ from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.instruments import is_mirror
 from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.conditions.parties import holder_of, party_of
+from p2pledger.ledger.market.features.parties.indexes import SHARES
 from p2pledger.ledger.market.holdings.buckets import encumbrances_of, locked_by
 from p2pledger.ledger.market.lookup import encumbrancer_of
-from p2pledger.ledger.market.reading.access import NoView, Reading
+from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.ledger.market.reading.budget import cursor_of, page_of
 from p2pledger.ledger.rule import Refused
-from p2pledger.ledger.tables import NOBODY, register_of
+from p2pledger.ledger.tables import register_of
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.pages import BeneficiariesPage, PositionsPage
 from p2pledger.primitives.responses.views import (
     Beneficiaries,
     BucketLine,
@@ -44,9 +48,31 @@ __all__ = ["investor", "look_through_account", "positions"]
 def positions(read: Reading, fields: Fields) -> Positions:
     """Every holding of an account, or of all accounts of a party, taken apart by bucket."""
     subject = fields.binary("subject", 32)
-    lines = []
-    accounts = read.accounts(subject)
+    lines = tuple(_position_lines(read, subject, b""))
+    return Positions(subject, read.name(party_of(read.books, subject)), lines)
+
+
+def positions_page(read: Reading, fields: Fields) -> PositionsPage:
+    """A page of the holdings of an account or a party, by account and asset."""
+    subject, after = fields.binary("subject", 32), cursor_of(fields)
+
+    def position(line: PositionLine) -> bytes:
+        return _rank(subject, line.account) + line.asset
+
+    page = page_of(_position_lines(read, subject, after), position, after)
+    return PositionsPage(subject, read.name(party_of(read.books, subject)), *page)
+
+
+def _rank(subject: bytes, account: bytes) -> bytes:
+    """A party's own account comes before its others."""
+    return bytes((account != subject,)) + account
+
+
+def _position_lines(read: Reading, subject: bytes, after: bytes) -> Iterator[PositionLine]:
+    accounts, has_lines = read.accounts(subject), False
     for account in accounts:
+        if _rank(subject, account) < after[:33]:
+            continue
         for line in queries.holdings_of(read.version, account):
             if not read.scope.may_read(account, line.asset):
                 continue
@@ -57,24 +83,22 @@ def positions(read: Reading, fields: Fields) -> Positions:
                 what = "" if keeper is None else keeper.name
                 buckets.append(BucketLine(spot.bucket.name.lower(), spot.reference, what, amount))
             held = holds_on(read.books, read.place, line.asset, account)
-            lines.append(
-                PositionLine(
-                    account,
-                    line.asset,
-                    read.decimals(line.asset),
-                    line.holding.total,
-                    tuple(buckets),
-                    orders_over(read.books, line.asset, account),
-                    tuple(
-                        HeldLine(each.order, each.spot.bucket.name.lower(), each.spot.reference, each.amount,
-                                 each.outcome.words)
-                        for each in held
-                    ),
-                )
+            has_lines = True
+            yield PositionLine(
+                account,
+                line.asset,
+                read.decimals(line.asset),
+                line.holding.total,
+                tuple(buckets),
+                orders_over(read.books, line.asset, account),
+                tuple(
+                    HeldLine(each.order, each.spot.bucket.name.lower(), each.spot.reference, each.amount,
+                             each.outcome.words)
+                    for each in held
+                ),
             )  # fmt: skip
-    if not lines:
+    if not has_lines:
         read.scope.require("the positions of", accounts[:1])
-    return Positions(subject, read.name(party_of(read.books, subject)), tuple(lines))
 
 
 def investor(read: Reading, fields: Fields) -> Investor:
@@ -98,9 +122,8 @@ def investor(read: Reading, fields: Fields) -> Investor:
             # What an omnibus account of his holds for others is not his.
             others = allocated(read.books, account, line.asset) if is_omnibus(read.books, account) else 0
             add(line.asset, account, line.holding.free - others, line.holding.locked, 0)
-    for key, share in read.books.rows(Beneficiary):
-        if key[48:] == party != NOBODY:
-            add(key[32:48], key[:32], share.amount, 0, share.amount)
+    for key, share in read.indexed(SHARES, {party}):
+        add(key[32:48], key[:32], share.amount, 0, share.amount)
     if not seen_as and not is_himself:
         raise NoView("not_entitled", f"{LOOK_THROUGH}: nothing of this investor is within the reader's scope")
     lines = tuple(
@@ -132,3 +155,15 @@ def look_through_account(read: Reading, fields: Fields) -> Beneficiaries:
         seen_as or "beneficiaries see their own share",
         tuple(ShareLine(party, read.name(party), amount) for party, amount in shares),
     )
+
+
+def look_through_page(read: Reading, fields: Fields) -> BeneficiariesPage:
+    """A page of the beneficiaries of an account, by party."""
+    found = look_through_account(read, fields)
+    house = holder_of(read.books, found.account)
+
+    def position(line: ShareLine) -> bytes:
+        return _rank(house, line.party)
+
+    page = page_of(sorted(found.lines, key=position), position, cursor_of(fields), 5 * PAGE)
+    return BeneficiariesPage(found.account, found.asset, found.decimals, found.total, found.seen_as, *page)

@@ -8,11 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
-from p2pledger.ledger.market.features.links.rules import Crossing
-from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.ledger.market.features.escrow.indexes import FULFILLED_ESCROWS
+from p2pledger.ledger.market.features.escrow.rules import EscrowStatus
+from p2pledger.ledger.market.features.links.indexes import CROSSINGS
+from p2pledger.ledger.market.features.payments.indexes import SETTLED_PAYMENTS
+from p2pledger.ledger.market.features.payments.rules import PaymentStatus
+from p2pledger.ledger.market.features.settlement.indexes import SETTLED_INSTRUCTIONS
+from p2pledger.ledger.market.features.settlement.rows import legs_of
 from p2pledger.ledger.market.reading.access import PAGE, Reading
+from p2pledger.ledger.market.reading.indexes import Index, RowT, at_height
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.views import Settled, SettledLine
 
@@ -33,19 +37,23 @@ def settled(read: Reading, fields: Fields) -> Settled:
     return Settled(height, len(found), tuple(lines))
 
 
+def _rows_at(read: Reading, index: Index[RowT], height: int) -> Iterator[tuple[bytes, RowT]]:
+    return read.indexed(index, {at_height(height)}) if read.has_indexes else read.rows_with(index.row, height)
+
+
 def _settled_at(read: Reading, height: int) -> Iterator[tuple[str, bytes, str, bytes, bytes, bytes, int]]:
     """(what, identifier, name, giver, taker, asset, amount) of each movement."""
-    for key, row in read.rows_with(InstructionRow, height):
+    for key, row in _rows_at(read, SETTLED_INSTRUCTIONS, height):
         if row.final.height == height and row.is_principal:
             name = row.reference or key.hex()[:8]
             for leg in legs_of(read.books, key):
                 yield "instruction", key, name, leg.giver, leg.taker, leg.asset, leg.amount
-    for key, escrow in read.rows_with(EscrowRow, height):
+    for key, escrow in _rows_at(read, FULFILLED_ESCROWS, height):
         if escrow.ended_height == height and escrow.status is EscrowStatus.FULFILLED:
             yield "escrow", key, key.hex()[:8], escrow.account, escrow.beneficiary, escrow.asset, escrow.amount
-    for key, paid in read.rows_with(Payment, height):
+    for key, paid in _rows_at(read, SETTLED_PAYMENTS, height):
         if paid.end_height == height and paid.status is PaymentStatus.SETTLED:
             yield "payment", key, key.hex()[:8], paid.payer, paid.payee, paid.target_asset, paid.amount
-    for key, crossed in read.rows_with(Crossing, height):
+    for key, crossed in _rows_at(read, CROSSINGS, height):
         if crossed.height == height:
             yield "crossing", key, key.hex()[:8], crossed.account, crossed.account, crossed.target, crossed.amount

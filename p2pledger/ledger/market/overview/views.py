@@ -8,19 +8,21 @@ from __future__ import annotations
 
 from dataclasses import replace
 from types import MappingProxyType
-from typing import Final
+from typing import Any, Final
 
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import View
 from p2pledger.ledger.market.features.retention.views import explained
 from p2pledger.ledger.market.overview import directory, holdings, settled, shortages, tasks
+from p2pledger.ledger.market.reading import budget
 from p2pledger.ledger.market.reading.access import NoView, Reading
+from p2pledger.ledger.market.reading.budget import CURSOR
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader, Tells
 from p2pledger.ledger.parameters_in_force import spec_in_force
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.primitives.codec import Fields, Value
-from p2pledger.primitives.responses.views import pack
+from p2pledger.primitives.responses.views import MAX_RESPONSE_BYTES, pack
 from p2pledger.primitives.schema.fields import (
     Account,
     AssetName,
@@ -34,6 +36,7 @@ __all__ = ["ARGUMENTS", "VIEWS", "NoView", "view"]
 _OPERATIONS: Final = ListOf("operations", Blob("operation", 1, 65_536), 1, 256)
 _ALL: Final = (
     View("positions", holdings.positions, (Account("subject"),), Tells.OWN),
+    View("positions_page", holdings.positions_page, (Account("subject"), CURSOR), Tells.OWN),
     View("investor", holdings.investor, (Account("reader"), Account("party")), Tells.OWN),
     View(
         "look_through",
@@ -41,7 +44,14 @@ _ALL: Final = (
         (Account("reader"), Account("account"), AssetName("asset")),
         Tells.OWN,
     ),
+    View(
+        "look_through_page",
+        holdings.look_through_page,
+        (Account("reader"), Account("account"), AssetName("asset"), CURSOR),
+        Tells.OWN,
+    ),
     View("tasks", tasks.tasks, (Account("party"),), Tells.OWN),
+    View("tasks_page", tasks.tasks_page, (Account("party"), CURSOR), Tells.OWN),
     # Parties are public. Their accounts are listed only for readers who may read everything.
     View("directory", directory.directory, (Account("after", optional=True),), Tells.PUBLIC),
     View("signers", directory.signers, (_OPERATIONS,), Tells.PUBLIC),
@@ -74,12 +84,23 @@ def view(
     """
     if name not in VIEWS:
         raise NoView("unknown_view", f"there is no view {name!r}; known are: {', '.join(VIEWS)}")
-    count, respond = VIEWS[name]
-    fields = Fields(arguments, what=f"view {name}", count=count)
     place = replace(place, spec=spec_in_force(place.spec, version, place.rules_version))
     try:
-        return pack(respond(Reading(version, place, reader, scope), fields))
+        data = pack(response_of(Reading(version, place, reader, scope), name, arguments))
     except NotEntitled as refusal:
         raise NoView("not_entitled", str(refusal)) from None
     except NoView as refusal:
         raise explained(refusal, Books(version), arguments) from None
+    if len(data) > MAX_RESPONSE_BYTES:
+        paged = f"{name.removesuffix('_with_progress')}_page"
+        step = f"Ask the view {paged}" if paged in VIEWS else "Ask for fewer lines, or through the HTTP API"
+        raise NoView("too_large", f"the view {name} has more than the {MAX_RESPONSE_BYTES:,} bytes of a reply. {step}")
+    return data
+
+
+def response_of(read: Reading, name: str, arguments: tuple[Value, ...]) -> Any:
+    """Return the response of a view, within the row budget. Every view of a node or an HTTP server runs here."""
+    count, respond = VIEWS[name]
+    fields = Fields(arguments, what=f"view {name}", count=count)
+    state = budget.Budgeted(read.version, name, budget.MAX_ROWS)
+    return respond(Reading(state, read.place, read.reader, read.scope), fields)

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final, TypeVar
+from collections.abc import Collection, Iterable, Iterator
+from functools import cached_property
+from heapq import merge
+from itertools import groupby, takewhile
+from typing import Any, Final, TypeVar
 
 from p2pledger.ledger import queries
-from p2pledger.ledger.books import Books, Readable, Row
+from p2pledger.ledger.books import Books, Readable, Row, decoded_row
 from p2pledger.ledger.market.conditions.parties import accounts_of, holder_of, party_named, party_of
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind, Parked
+from p2pledger.ledger.market.reading.indexes import COMPLETE, SUBJECT_BYTES, Index, progress_of, stored_entries
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
@@ -74,8 +78,62 @@ class Reading:
             if wanted in data:
                 yield key, kind.decode(data)
 
+    @cached_property
+    def has_indexes(self) -> bool:
+        """Whether the indexes are complete: not before rules version 5, nor in the first blocks after an upgrade."""
+        progress = progress_of(self.books)
+        return progress is not None and progress.cursor == COMPLETE
+
+    def indexed(
+        self, index: Index[RowT], subjects: Collection[bytes] | None, after: bytes = b""
+    ) -> Iterator[tuple[bytes, RowT]]:
+        """Yield (key, row) of the rows that have one of these subjects, or any if None, in key order after a key.
+
+        Without the indexes this scans the table.
+        """
+        rows: Iterable[tuple[bytes, RowT]]
+        if self.has_indexes:
+            rows = self.candidates(index, index.row, subjects, after)
+        else:
+            rows = self.books.rows(index.row, after=after or None)
+        for key, row in rows:
+            if any(subjects is None or each in subjects for each in index.subjects(self.books, key, row)):
+                yield key, row
+
+    def candidates(
+        self, index: Index[Any], kind: type[RowT], subjects: Collection[bytes] | None, after: bytes = b""
+    ) -> Iterator[tuple[bytes, RowT]]:
+        """Yield the rows of a kind whose keys begin as an entry of these subjects does. It needs ``has_indexes``."""
+        start = after[len(index.row_prefix) :][: index.width]
+
+        def parts_of(subject: bytes) -> Iterator[bytes]:
+            entries = stored_entries(self.version, index, subject + start)
+            return (each[SUBJECT_BYTES:] for each in takewhile(lambda each: each.startswith(subject), entries))
+
+        parts: Iterable[bytes]
+        if subjects is None:
+            parts = sorted({each[SUBJECT_BYTES:] for each in stored_entries(self.version, index)})
+        else:
+            parts = merge(*map(parts_of, {subject[:SUBJECT_BYTES] for subject in subjects}))
+        for part, _ in groupby(parts):
+            for key, data in queries.rows(self.version, kind.table, index.row_prefix + part, after or None):
+                yield key, decoded_row(kind, data)
+
+    def queued(self, index: Index[RowT], subjects: Collection[bytes], kind: DueKind) -> Iterator[tuple[bytes, RowT]]:
+        """As ``indexed``, for rows that have a scheduled task of this kind while they have a subject.
+
+        Without the indexes this reads the queue instead of the table, which also has the finished rows.
+        """
+        if self.has_indexes:
+            yield from self.indexed(index, subjects)
+            return
+        for reference in sorted({item.reference for item in self.scheduled(kind)}):
+            for key, row in self.books.rows(index.row, index.row_prefix + reference):
+                if any(each in subjects for each in index.subjects(self.books, key, row)):
+                    yield key, row
+
     def scheduled(self, *kinds: DueKind) -> list[DueItem]:
-        """Return the queued and parked tasks of these kinds, the earliest first. They are read once for all callers."""
+        """Return the queued and parked tasks of these kinds, the earliest first. This reads those of all parties."""
         if self._queue is None:
             parked = [key[1 : 1 + Table.DUE.key_width] for key, _ in self.books.rows(Parked)]
             self._queue = sorted([*parked, *(key for key, _ in queries.rows(self.version, Table.DUE))])

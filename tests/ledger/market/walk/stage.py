@@ -46,6 +46,8 @@ from p2pledger.ledger.market.features.settlement.rows import (
 from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
+from p2pledger.ledger.market.overview.tasks import tasks
+from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.report import ChangedRow, changed_rows
@@ -58,6 +60,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register,
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import LockInstruction
@@ -68,6 +71,7 @@ from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterA
 from p2pledger.primitives.names import AssetKind, account_opened, asset_id, stake_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
+from p2pledger.reports.exposure import exposures
 from tests.ledger.market.market_world import (
     BASE_CASH,
     BOND,
@@ -337,6 +341,21 @@ class Stage:
         assert not (findings := check_invariants(self.version)), findings
         assert not self.checked or self.spots == spots(self.version)
         recount_credit(self.books)
+        self._compare_indexed_reports()
+
+    def _compare_indexed_reports(self) -> None:
+        """The tasks and the exposure of one party at a time are the same with and without the indexes."""
+        party = account(list(ROLES)[self.height % len(ROLES)])
+        place = BlockContext(self.height, self.now_ms, self.spec, self.rules_version)
+        indexed, scanned = (Reading(self.version, place, key("csdc").public_key) for _ in range(2))
+        scanned.has_indexes = False
+        answers = []
+        for read in (indexed, scanned):
+            lines = tasks(read, Fields((party,), what="tasks", count=1)).lines
+            # The queue may have an earlier time for a missing price than the next cut-off.
+            untimed = Counter(replace(line, deadline_ms=0) if line.what == "publish_value" else line for line in lines)
+            answers.append((untimed, exposures(read, party=party)))
+        assert answers[0] == answers[1]
 
     def _look_at_promises(self, before: core.Version, acts: Sequence[Act]) -> None:
         """Every locked instruction is foretold to settle at its date, and does, save an order of authority."""

@@ -23,6 +23,7 @@ ACCOUNTS: Final = Feature(
     rules=RULES,
     scheduled_tasks={},
     views=(),
+    indexes=(),
     invariants=(check_conservation,),
     encumbrancers=(Encumbrancer("controller", Bucket.LOCKED, Table.ACCOUNTS),),
     tasks=_IMMEDIATE,

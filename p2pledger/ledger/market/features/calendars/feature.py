@@ -20,6 +20,7 @@ CALENDARS: Final = Feature(
     rules=RULES,
     scheduled_tasks={},
     views=(),
+    indexes=(),
     invariants=(),
     encumbrancers=_NO_UNITS,
     tasks=NotApplicable("a postponed instruction is a task of settlement"),

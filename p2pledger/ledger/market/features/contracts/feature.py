@@ -11,7 +11,7 @@ from p2pledger.ledger.market.feature import (
     NotApplicable,
     View,
 )
-from p2pledger.ledger.market.features.contracts import margin, reports, rules, views
+from p2pledger.ledger.market.features.contracts import indexes, margin, reports, rules, views
 from p2pledger.ledger.market.features.contracts.execution import execute_contract
 from p2pledger.ledger.market.features.contracts.invariants import check_contracts
 from p2pledger.ledger.market.features.contracts.retention import RETENTIONS
@@ -22,6 +22,7 @@ from p2pledger.ledger.market.features.contracts.rows import (
     Pledged,
 )
 from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.budget import CURSOR
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.market.buckets import Bucket
@@ -37,10 +38,12 @@ CONTRACTS: Final = Feature(
     scheduled_tasks={DueKind.CONTRACT: execute_contract, DueKind.MARGIN: margin.call_margin},
     views=(
         View("contracts", views.contracts, (Account("party"),), Tells.OWN),
+        View("contracts_page", views.contracts_page, (Account("party"), CURSOR), Tells.OWN),
         View("contract", views.contract, (Reference("contract"),), Tells.OWN),
         View("contracts_with_progress", views.contracts_with_progress, (Account("party"),), Tells.OWN),
         View("contract_with_progress", views.contract_with_progress, (Reference("contract"),), Tells.OWN),
     ),
+    indexes=(indexes.OPEN_CONTRACTS, indexes.WAITING_MARGINS),
     invariants=(check_contracts,),
     encumbrancers=(Encumbrancer("contract", Bucket.PLEDGED, Table.CONTRACTS, key=ContractRow.key),),
     tasks=reports.tasks,

@@ -19,8 +19,8 @@ from p2pledger.ledger.market.feature import (
     UnknownFlows,
     direction,
 )
+from p2pledger.ledger.market.features.contracts.indexes import OPEN_CONTRACTS, WAITING_MARGINS, open_contracts
 from p2pledger.ledger.market.features.contracts.rows import (
-    ContractOf,
     ContractRow,
     ContractStatus,
     MarginRow,
@@ -43,14 +43,13 @@ _LOANS: Final = frozenset({"PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "UMP"})
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield late payments, margin calls, and the values that contracts wait for."""
-    for item in read.scheduled(DueKind.CONTRACT):
-        yield from _contract_tasks(read, item.reference, accounts)
-    for item in read.scheduled(DueKind.MARGIN):
-        yield from _margin_tasks(read, item.reference, accounts)
+    for key, row in read.queued(OPEN_CONTRACTS, accounts, DueKind.CONTRACT):
+        yield from _contract_tasks(read, key[1:33], row, accounts)
+    for key, margin in read.queued(WAITING_MARGINS, accounts, DueKind.MARGIN):
+        yield from _margin_tasks(read, key[1:33], margin, accounts)
 
 
-def _contract_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
-    row = require_contract(read.books, identifier)
+def _contract_tasks(read: Reading, identifier: bytes, row: ContractRow, accounts: set[bytes]) -> Iterator[TaskLine]:
     if row.status is ContractStatus.RUNNING:
         return
     operation, needed, what = next_step(read, row)
@@ -58,19 +57,17 @@ def _contract_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> I
         yield TaskLine(operation, identifier, account, row.next_ms, what)
 
 
-def _margin_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
-    margin = read.books.row(MarginRow, MarginRow.key(identifier))
-    if margin is not None:
-        needed, what = margin_needs(read, require_contract(read.books, identifier), margin)
-        operation = "publish_value" if margin.untold else "release_collateral" if margin.blocked else "secure_contract"
-        for account in needed & accounts:
-            yield TaskLine(operation, identifier, account, margin.next_ms, what)
+def _margin_tasks(read: Reading, identifier: bytes, margin: MarginRow, accounts: set[bytes]) -> Iterator[TaskLine]:
+    needed, what = margin_needs(read, require_contract(read.books, identifier), margin)
+    operation = "publish_value" if margin.untold else "release_collateral" if margin.blocked else "secure_contract"
+    for account in needed & accounts:
+        yield TaskLine(operation, identifier, account, margin.next_ms, what)
 
 
 def exposure(read: Reading) -> Iterator[Receivable]:
     """Yield the overdue payments, collateral and loan principal of running contracts."""
-    for key, row in read.books.rows(ContractRow):
-        if row.ended_ms or not read.scope.may_read_any((row.terms.by, row.terms.other)):
+    for key, row in read.indexed(OPEN_CONTRACTS, read.subjects or None):
+        if not read.scope.may_read_any((row.terms.by, row.terms.other)):
             continue
         for owed in row.owed:
             yield Receivable(row.other(owed.payer), owed.payer, owed.asset, "overdue", owed.total)
@@ -109,11 +106,7 @@ def projected(
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | UnknownFlows]:
     """Yield the overdue and the projected payments of the running contracts of these accounts."""
     books = read.books
-    keys = (key for account in accounts for key, _ in books.rows(ContractOf, ContractOf.prefix(account)))
-    for identifier in sorted({key[33:65] for key in keys}):
-        row = books.row(ContractRow, ContractRow.key(identifier))
-        if row is None or row.ended_ms:
-            continue
+    for identifier, row in open_contracts(read, accounts):
         for owed in row.owed:
             yield CashFlow(
                 owed.asset, 0, direction(accounts, row.other(owed.payer), owed.payer) * owed.total, "contract"

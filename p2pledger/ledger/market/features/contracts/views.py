@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from itertools import islice
+
 from p2pledger.contracts.moments import day_of
 from p2pledger.contracts.observed import UnnamedValue
 from p2pledger.contracts.running import State
 from p2pledger.contracts.terms import Terms
+from p2pledger.ledger.market.features.contracts.indexes import open_contracts
 from p2pledger.ledger.market.features.contracts.rows import (
-    ContractOf,
     ContractRow,
     ContractStatus,
     MarginRow,
@@ -15,10 +18,12 @@ from p2pledger.ledger.market.features.contracts.rows import (
 )
 from p2pledger.ledger.market.features.contracts.terms import calendar_of, end_of
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.ledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.pages import ContractsPage
 from p2pledger.primitives.responses.views import ContractLine, Contracts, UnitsLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text, time_text
@@ -27,7 +32,7 @@ __all__ = ["contract", "contracts", "margin_needs", "needed_by", "untold_text"]
 
 
 def contracts(read: Reading, fields: Fields) -> Contracts:
-    """The contracts of a party's accounts that have not ended, the next to be due first."""
+    """The contracts of a party's accounts that have not ended: the 1,000 that are due first."""
     return _as_released(contracts_with_progress(read, fields))
 
 
@@ -42,12 +47,25 @@ def _as_released(found: Contracts) -> Contracts:
 
 
 def contracts_with_progress(read: Reading, fields: Fields) -> Contracts:
-    """The open contracts of a party, each with the rules version and the progress that a projection needs."""
+    """The first 1,000 open contracts of a party, each with the rules version and progress that a projection needs."""
     accounts = read.accounts_for("the contracts of", fields.binary("party", 32))
-    names = {key[33:65] for account in accounts for key, _ in read.books.rows(ContractOf, ContractOf.prefix(account))}
-    found = [(name, row) for name in names if (row := _row(read, name)) is not None and not row.ended_ms]
-    found.sort(key=lambda each: (each[1].next_ms, each[0]))
-    return Contracts(tuple(accounts), tuple([_line(read, *each) for each in found[:PAGE]]))
+    return Contracts(tuple(accounts), tuple(islice(_lines_after(read, accounts, b""), PAGE)))
+
+
+def contracts_page(read: Reading, fields: Fields) -> ContractsPage:
+    """A page of the open contracts of a party, the next to be due first, with their rules version and progress."""
+    accounts, after = read.accounts_for("the contracts of", fields.binary("party", 32)), cursor_of(fields)
+    page = page_of(_lines_after(read, accounts, after), lambda line: _position(line.next_ms, line.contract), after)
+    return ContractsPage(tuple(accounts), *page)
+
+
+def _position(next_ms: int, identifier: bytes) -> bytes:
+    return next_ms.to_bytes(8, "big") + identifier
+
+
+def _lines_after(read: Reading, accounts: list[bytes], after: bytes) -> Iterator[ContractLine]:
+    rows = {_position(row.next_ms, identifier): row for identifier, row in open_contracts(read, accounts)}
+    return (_line(read, position[8:], rows[position]) for position in sorted(rows) if position > after)
 
 
 def contract_with_progress(read: Reading, fields: Fields) -> Contracts:

@@ -20,11 +20,12 @@ from p2pledger.ledger.market.feature import (
     NotApplicable,
     View,
 )
-from p2pledger.ledger.market.features.corporate_actions import bonds, reports, servicing, views
+from p2pledger.ledger.market.features.corporate_actions import bonds, indexes, reports, servicing, views
 from p2pledger.ledger.market.features.corporate_actions.invariants import check_actions
 from p2pledger.ledger.market.features.corporate_actions.record_dates import end_record_date
 from p2pledger.ledger.market.features.corporate_actions.retention import RETENTIONS
 from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.budget import CURSOR
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.market.buckets import Bucket
@@ -56,8 +57,11 @@ CORPORATE_ACTIONS: Final = Feature(
     },
     views=(
         View("actions", views.actions, (AssetName("asset"),), Tells.PUBLIC),
+        View("actions_page", views.actions_page, (AssetName("asset"), CURSOR), Tells.PUBLIC),
         View("income", views.income, (Account("party"),), Tells.OWN),
+        View("income_page", views.income_page, (Account("party"), CURSOR), Tells.OWN),
     ),
+    indexes=(indexes.WAITING_BONDS,),
     invariants=(check_actions,),
     encumbrancers=(Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),),
     tasks=reports.tasks,

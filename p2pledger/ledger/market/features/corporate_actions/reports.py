@@ -12,6 +12,7 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.contracts.views import untold_text
 from p2pledger.ledger.market.features.corporate_actions.bonds import STALLED, BondRow
+from p2pledger.ledger.market.features.corporate_actions.indexes import WAITING_BONDS
 from p2pledger.ledger.market.features.corporate_actions.views import income_lines, lacking, missing_text, unpaid_actions
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
@@ -24,8 +25,8 @@ from p2pledger.primitives.responses.views import TaskLine
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the payments that an issuer must fund, and the rates that serviced bonds wait for."""
-    for item in read.scheduled(DueKind.BOND):
-        yield from _bond_tasks(read, item.reference[:16], accounts)
+    for key, row in read.queued(WAITING_BONDS, accounts, DueKind.BOND):
+        yield from _bond_tasks(read, key[1:17], row, accounts)
     yield from _funding_tasks(read, accounts)
 
 
@@ -36,13 +37,12 @@ def _funding_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             yield TaskLine("fund_action", identifier, row.terms.by, row.pay_ms, what)
 
 
-def _bond_tasks(read: Reading, asset: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
-    row = read.books.row(BondRow, BondRow.key(asset))
-    if row is not None and row.untold == STALLED:
+def _bond_tasks(read: Reading, asset: bytes, row: BondRow, accounts: set[bytes]) -> Iterator[TaskLine]:
+    if row.untold == STALLED:
         if row.terms.by in accounts:
             what = f"{asset_text(asset)} needs new terms: {STALLED}"
             yield TaskLine("service_bond", asset, row.terms.by, row.next_ms, what)
-    elif row is not None and row.untold:
+    else:
         what = f"interest of {asset_text(asset)}: {untold_text(read, row.terms.publishers, row.untold, row.next_ms)}"
         for account in accounts & {row.terms.by, *row.terms.publishers}:
             operation = "publish_value" if account in row.terms.publishers else "wait"

@@ -18,13 +18,15 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.features.corporate_actions.servicing import GRACE_MS
 from p2pledger.ledger.market.features.obligations.views import owed_to
-from p2pledger.ledger.market.features.settlement.market_claims import claims_of
+from p2pledger.ledger.market.features.settlement.indexes import MARKET_CLAIMS
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.ledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.pages import ActionsPage, IncomePage
 from p2pledger.primitives.responses.views import ActionLine, Actions, Income, IncomeLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text, time_text
@@ -34,13 +36,27 @@ __all__ = ["actions", "income", "lacking", "missing_text", "unpaid_actions"]
 
 
 def actions(read: Reading, fields: Fields) -> Actions:
-    """The corporate actions of an asset, the latest record day first, at most a page."""
+    """The 1,000 corporate actions of an asset with the latest record dates."""
     asset = fields.binary("asset", 16)
+    return Actions(asset, tuple([line for _, line in islice(_action_lines(read, asset), PAGE)]))
+
+
+def actions_page(read: Reading, fields: Fields) -> ActionsPage:
+    """A page of the corporate actions of an asset, the latest record date first."""
+    asset = fields.binary("asset", 16)
+    lines = dict(_action_lines(read, asset))
+    positions = {line.action: position for position, line in lines.items()}
+    return ActionsPage(asset, *page_of(lines.values(), lambda line: positions[line.action], cursor_of(fields)))
+
+
+def _action_lines(read: Reading, asset: bytes) -> Iterator[tuple[bytes, ActionLine]]:
+    """Yield each action with its position, in order."""
     if read.books.asset(asset) is None:
         raise NoView("unknown_asset", f"there is no asset {asset_text(asset)}")
     found = [(identifier, require_action(read.books, identifier)) for identifier in actions_of(read.books, asset)]
     found.sort(key=lambda each: (-each[1].record_ms, each[0]))
-    return Actions(asset, tuple([_line(read, identifier, row) for identifier, row in found[:PAGE]]))
+    for identifier, row in found:
+        yield (U64_MAX - row.record_ms).to_bytes(8, "big") + identifier, _line(read, identifier, row)
 
 
 def _line(read: Reading, identifier: bytes, row: ActionRow) -> ActionLine:
@@ -117,13 +133,24 @@ def unpaid_actions(read: Reading) -> Iterator[tuple[bytes, ActionRow]]:
 def income(read: Reading, fields: Fields) -> Income:
     """What the accounts of a party are due, the next payment first; before the record day ends, by what they hold.
 
-    What trades pass on is counted where it belongs.
+    What trades pass on is counted where it belongs. The list ends after 1,000 lines.
     """
     party = fields.binary("party", 32)
     accounts = read.accounts_for("the income of", party)
     lines = [*income_lines(read, accounts), *islice(_owed_lines(read, accounts), PAGE)]
-    lines.sort(key=lambda line: (line.pay_ms, line.asset, line.account))
-    return Income(party, read.name(party), tuple(lines[:PAGE]))
+    return Income(party, read.name(party), tuple(sorted(lines, key=_position)[:PAGE]))
+
+
+def income_page(read: Reading, fields: Fields) -> IncomePage:
+    """A page of the income that is due to the accounts of a party, the next payment first."""
+    party = fields.binary("party", 32)
+    accounts = read.accounts_for("the income of", party)
+    lines = sorted([*income_lines(read, accounts), *_owed_lines(read, accounts)], key=_position)
+    return IncomePage(party, read.name(party), *page_of(lines, _position, cursor_of(fields)))
+
+
+def _position(line: IncomeLine) -> bytes:
+    return line.pay_ms.to_bytes(8, "big") + line.asset + line.account
 
 
 def _owed_lines(read: Reading, accounts: Collection[bytes]) -> Iterator[IncomeLine]:
@@ -140,7 +167,8 @@ def income_lines(read: Reading, accounts: Collection[bytes]) -> list[IncomeLine]
     """Return all income that is due to these accounts, unsorted."""
     passed: Counter[tuple[bytes, bytes]] = Counter()
     lines = []
-    for identifier, row, claim in claims_of(read.books):
+    for key, claim in read.indexed(MARKET_CLAIMS, set(accounts)):
+        identifier, row = key[37:69], require_action(read.books, key[37:69])
         if not row.ended_ms:
             passed[identifier, claim.debtor] -= claim.units
             passed[identifier, claim.creditor] += claim.units

@@ -29,6 +29,7 @@ DRAFTS: Final = Feature(
         View("posted_draft", views.posted_draft, (Reference("draft"),), Tells.OWN),
         View("posted_drafts", views.posted_drafts, (Account("party"), Reference("after", optional=True)), Tells.OWN),
     ),
+    indexes=(),
     invariants=(),
     encumbrancers=_NO_UNITS,
     tasks=views.draft_tasks,

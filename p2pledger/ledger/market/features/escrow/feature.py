@@ -10,7 +10,7 @@ from p2pledger.ledger.market.feature import (
     NotApplicable,
     StatusEvents,
 )
-from p2pledger.ledger.market.features.escrow import reports
+from p2pledger.ledger.market.features.escrow import indexes, reports
 from p2pledger.ledger.market.features.escrow.invariants import check_escrows
 from p2pledger.ledger.market.features.escrow.retention import RETENTIONS
 from p2pledger.ledger.market.features.escrow.rules import RULES, EscrowRow, expire_escrow, pass_on
@@ -26,6 +26,7 @@ ESCROW: Final = Feature(
     rules=RULES,
     scheduled_tasks={DueKind.ESCROW_EXPIRY: expire_escrow},
     views=(),
+    indexes=(indexes.OPEN_ESCROWS, indexes.FULFILLED_ESCROWS),
     invariants=(check_escrows,),
     encumbrancers=(Encumbrancer("escrow", Bucket.ESCROWED, Table.ESCROWS, pass_title=pass_on),),
     tasks=reports.tasks,

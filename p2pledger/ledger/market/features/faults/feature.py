@@ -36,6 +36,7 @@ FAULTS: Final = Feature(
     rules={RetryTask: RetryTaskRule(), CancelTask: CancelTaskRule()},
     scheduled_tasks={},
     views=(View("parked_tasks", views.parked_tasks, (Account("party"), Blob("after", 0, TASK_BYTES)), Tells.OWN),),
+    indexes=(),
     invariants=(check_parked,),
     encumbrancers=_UNCHANGED,
     tasks=views.tasks,

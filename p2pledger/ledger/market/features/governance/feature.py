@@ -48,6 +48,7 @@ GOVERNANCE: Final = Feature(
         View("proposal", views.proposal, (Number("number"), Reference("id", optional=True)), Tells.PUBLIC),
         View("rulebook", rulebook, (), Tells.PUBLIC),
     ),
+    indexes=(),
     invariants=(),
     encumbrancers=_NO_UNITS,
     tasks=views.vote_tasks,

@@ -16,6 +16,7 @@ from p2pledger.ledger.market.feature import (
 from p2pledger.ledger.market.features.instruments import holder_rules, listing, mirrors, reports, views
 from p2pledger.ledger.market.features.instruments.retention import RETENTIONS
 from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.budget import CURSOR
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import (
     AssetName,
@@ -29,7 +30,13 @@ INSTRUMENTS: Final = Feature(
     rows=(InstrumentRow, Accreditation, Venue, HolderRules, HolderSum, Counting, mirrors.Statement),
     rules={**listing.RULES, **holder_rules.RULES, **mirrors.RULES},
     scheduled_tasks={DueKind.COUNT_HOLDERS: holder_rules.count_holders},
-    views=(View("breaks", views.breaks, (AssetName("asset", optional=True), Switch("all")), Tells.PUBLIC),),
+    views=(
+        View("breaks", views.breaks, (AssetName("asset", optional=True), Switch("all")), Tells.PUBLIC),
+        View(
+            "breaks_page", views.breaks_page, (AssetName("asset", optional=True), Switch("all"), CURSOR), Tells.PUBLIC
+        ),
+    ),
+    indexes=(),
     invariants=(),
     encumbrancers=_NO_UNITS,
     tasks=reports.tasks,

@@ -10,8 +10,10 @@ from collections.abc import Iterator
 
 from p2pledger.ledger.market.features.instruments.mirrors import Statement, statements_of
 from p2pledger.ledger.market.reading.access import PAGE, Reading, optional
-from p2pledger.primitives.codec import Fields
+from p2pledger.ledger.market.reading.budget import cursor_of, page_of
+from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.pages import BreaksPage
 from p2pledger.primitives.responses.views import BreakLine, Breaks
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
@@ -20,11 +22,22 @@ __all__ = ["break_text", "breaks", "breaks_of"]
 
 
 def breaks(read: Reading, fields: Fields) -> Breaks:
-    """The newest breaks first, at most a page: those that are open, or all, of one mirror or of all."""
+    """The newest 1,000 breaks: those that are open, or all, of one mirror or of all."""
+    return Breaks(tuple(_listed(read, fields)[:PAGE]))
+
+
+def breaks_page(read: Reading, fields: Fields) -> BreaksPage:
+    """A page of the open breaks or of all, of one mirror or of all, the newest first."""
+    return BreaksPage(*page_of(_listed(read, fields), _position, cursor_of(fields)))
+
+
+def _position(line: BreakLine) -> bytes:
+    return bytes((not line.is_open,)) + (U64_MAX - line.day).to_bytes(8, "big") + line.asset
+
+
+def _listed(read: Reading, fields: Fields) -> list[BreakLine]:
     asset, wants_all = optional(fields, "asset", 16), fields.boolean("all")
-    found = [line for line in breaks_of(read, asset) if line.is_open or wants_all]
-    found.sort(key=lambda line: (not line.is_open, -line.day, line.asset))
-    return Breaks(tuple(found[:PAGE]))
+    return sorted((line for line in breaks_of(read, asset) if line.is_open or wants_all), key=_position)
 
 
 def breaks_of(read: Reading, asset: bytes = b"") -> Iterator[BreakLine]:

@@ -8,6 +8,7 @@ from p2pledger.ledger.market.feature import (
     Feature,
     NotApplicable,
 )
+from p2pledger.ledger.market.features.links import indexes
 from p2pledger.ledger.market.features.links.retention import RETENTIONS
 from p2pledger.ledger.market.features.links.rules import RULES, Crossing, Link, RetiredCrossings, check_registers
 from p2pledger.ledger.tables import Flow
@@ -20,6 +21,7 @@ LINKS: Final = Feature(
     rules=RULES,
     scheduled_tasks={},
     views=(),
+    indexes=(indexes.CROSSINGS,),
     invariants=(check_registers,),
     encumbrancers=_IMMEDIATE,
     tasks=_IMMEDIATE,

@@ -69,6 +69,7 @@ NETTING: Final = Feature(
         View("cycle_legs", views.cycle_legs, (*_CYCLE, Switch("removed"), Blob("after", 0, 40)), Tells.OWN),
         View("losses", views.losses, (_MARKET, Account("member")), Tells.OWN),
     ),
+    indexes=(),
     invariants=(check_netting,),
     encumbrancers=(
         Encumbrancer("cycle", Bucket.PAID_IN, Table.NETTING, key=market_key_of),

@@ -27,11 +27,12 @@ from p2pledger.ledger.market.features.netting.cycles import Cycle, CycleRow, Ent
 from p2pledger.ledger.market.features.netting.debts import collected, open_gain
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow, default_id, waiting_trade
 from p2pledger.ledger.market.features.netting.guarantees import exposure_to
+from p2pledger.ledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.ledger.market.features.settlement.rows import (
     NEVER,
     require_instruction,
 )
-from p2pledger.ledger.market.holdings.due import Due
+from p2pledger.ledger.market.holdings.due import Due, due_key
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
 from p2pledger.primitives.chain.versions import Gate
@@ -61,6 +62,7 @@ if not TYPE_CHECKING:
 
 _MOST_CYCLES: Final = 200
 _MOST_NETS: Final = 5_000
+_FEW_ACCOUNTS: Final = 16
 
 
 def _market(read: Reading, fields: Fields) -> MarketRow:
@@ -82,12 +84,20 @@ def _closes_ms(read: Reading, market: MarketRow) -> int:
     return next_cycle_ms(read.books, require_calendar(read.books, market.name), 0, read.place.time_ms + 1)
 
 
+def _queue(read: Reading, accounts: set[bytes] | None) -> Iterator[bytes]:
+    """Yield keys of the queue in order, including those of the instructions of these accounts, or of all."""
+    if not (accounts and read.has_indexes):
+        return (key for key, _ in read.books.rows(Due))
+    keys = (due_key(item.time_ms, item.kind, item.reference) for item in queued_instructions(read, accounts))
+    return (key for key in keys if read.books.row(Due, key) is not None)  # A parked task does not enter a cycle.
+
+
 def _forecast(read: Reading, market: MarketRow, accounts: set[bytes] | None = None) -> Cycle:
     """The newest cycle in scratch books. An open cycle of both has gathered what waits, or that of ``accounts``."""
     books, place = Books(read.version), replace(read.place, time_ms=_closes_ms(read, market))
     cycle = Cycle(books, place, market)
     if market.mode is NettingMode.BOTH and not cycle.is_closing:
-        for key, _ in read.books.rows(Due):
+        for key in _queue(read, accounts):
             if int.from_bytes(key[:8], "big") > place.time_ms:
                 break
             trade = waiting_trade(read.books, market, key)
@@ -118,11 +128,27 @@ def _cycle_line(read: Reading, books: Books, market: MarketRow, number: int) -> 
     )
 
 
-def _cycle(read: Reading, fields: Fields) -> tuple[Books, MarketRow, CycleLine]:
-    market = _market(read, fields)
-    number = fields.integer("cycle", most=2**32 - 1) or market.cycle
-    books = _forecast(read, market).books if number == market.cycle else read.books
-    return books, market, _cycle_line(read, books, market, number)
+def _cycle(read: Reading, market: MarketRow, number: int, accounts: set[bytes] | None) -> tuple[Books, CycleLine]:
+    books = _forecast(read, market, accounts).books if number in (0, market.cycle) else read.books
+    return books, _cycle_line(read, books, market, number or market.cycle)
+
+
+def _nets_of(
+    books: Books, market: MarketRow, number: int, accounts: set[bytes], after: bytes = b""
+) -> Iterator[tuple[bytes, Net]]:
+    """Yield the nets of these accounts, or of all, by asset and account. A few stored ones are found asset by asset."""
+    cycle = cycle_id(market, number)
+    start = Net.key(cycle, after) if after else None
+    if not 0 < len(accounts) <= _FEW_ACCOUNTS or (market.mode is NettingMode.BOTH and number == market.cycle):
+        rows = books.rows(Net, Net.prefix(cycle), start)
+        yield from ((key, row) for key, row in rows if not accounts or key[37:69] in accounts)
+        return
+    cursor = start
+    while first := next((key for key, _ in books.rows(Net, Net.prefix(cycle), cursor)), b""):
+        for key in sorted(Net.key(cycle, first[21:37], account) for account in accounts):
+            if key > (start or b"") and (row := books.row(Net, key)) is not None:
+                yield key, row
+        cursor = first[:37].ljust(len(first), b"\xff")
 
 
 def netting(read: Reading, fields: Fields) -> NettingMarket:
@@ -162,14 +188,20 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
 
 
 def cycle_nets(read: Reading, fields: Fields) -> CycleNets:
-    """Gross and net by asset and account, of all or of one party. Of an open cycle: as if nothing were removed."""
-    books, market, line = _cycle(read, fields)
-    party, after, prefix = optional(fields, "party"), optional(fields, "after", 48), cycle_id(market, line.number)
+    """Gross and net by asset and account, of all or of one party. Of an open cycle: as if nothing were removed.
+
+    From rules version 5 on, the forecast for a party enters only that party's instructions.
+    """
+    market, number = _market(read, fields), fields.integer("cycle", most=2**32 - 1)
+    party, after = optional(fields, "party"), optional(fields, "after", 48)
     accounts = set(read.accounts(party)) if party else set()
+    # The count of the forecast would tell an outsider how many trades the party has.
+    is_narrow = read.place.has(Gate.VIEW_INDEXES) and all(map(read.scope.may_read, accounts))
+    books, line = _cycle(read, market, number, accounts if is_narrow else None)
     lines: list[NetLine] = []
-    for key, row in books.rows(Net, Net.prefix(prefix), Net.key(prefix, after) if after else None):
+    for key, row in _nets_of(books, market, line.number, accounts, after):
         asset, account = key[21:37], key[37:69]
-        if (party and account not in accounts) or not _may_read(read, market, account, asset):
+        if not _may_read(read, market, account, asset):
             continue
         if len(lines) == _MOST_NETS:
             return CycleNets(market.name, line, tuple(lines), lines[-1].asset + lines[-1].account)
@@ -180,7 +212,8 @@ def cycle_nets(read: Reading, fields: Fields) -> CycleNets:
 
 def cycle_legs(read: Reading, fields: Fields) -> CycleLegs:
     """The legs that a cycle nets; or only those of the instructions that it removed."""
-    books, market, line = _cycle(read, fields)
+    market = _market(read, fields)
+    books, line = _cycle(read, market, fields.integer("cycle", most=2**32 - 1), None)
     only_removed, after = fields.integer("removed", most=1), optional(fields, "after", 40)
     prefix, kept = cycle_id(market, line.number), "settled" if line.settled else "pending"
     lines: list[NettedLeg] = []
@@ -231,9 +264,9 @@ def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for _, market in list(read.books.rows(MarketRow)):
         cycle = _forecast(read, market, accounts)
         reference, closes_ms = cycle.spot.reference, cycle.row.due_ms or cycle.place.time_ms
-        for key, net in () if cycle.is_closing else cycle.books.rows(Net, Net.prefix(cycle.id)):
+        for key, net in () if cycle.is_closing else _nets_of(cycle.books, market, market.cycle, accounts):
             asset, account = key[21:37], key[37:69]
-            if account in accounts and (room := cycle.room(asset + account)) < 0:
+            if (room := cycle.room(asset + account)) < 0:
                 lacks = lacks_text(short_line(read, account, asset, -net.net, room - net.net))
                 what = f"{lacks} for its net in cycle {market.cycle} of {market.name}"
                 yield TaskLine("cover", reference, account, closes_ms, what)

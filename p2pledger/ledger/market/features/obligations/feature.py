@@ -22,6 +22,7 @@ OBLIGATIONS: Final = Feature(
     rules=RULES,
     scheduled_tasks={DueKind.COLLECT_DEBTS: collect_debts},
     views=(View("obligations", views.obligations, (Account("party"), Blob("after", 0, PART_KEY_WIDTH)), Tells.OWN),),
+    indexes=(),
     invariants=(check_obligations,),
     encumbrancers=NotApplicable("an obligation sets no units aside"),
     tasks=views.tasks,

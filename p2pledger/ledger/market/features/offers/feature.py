@@ -24,6 +24,7 @@ OFFERS: Final = Feature(
     rules=RULES,
     scheduled_tasks={DueKind.OFFER_EXPIRY: expire_offer},
     views=(),
+    indexes=(),
     invariants=(check_offers,),
     encumbrancers=(Encumbrancer("offer", Bucket.ESCROWED, Table.OFFERS, withdraw=withdraw_for_order),),
     tasks=_UNTIL_TAKEN,

@@ -11,7 +11,7 @@ from p2pledger.ledger.market.feature import (
     StatusEvents,
     View,
 )
-from p2pledger.ledger.market.features.orders import reports, views
+from p2pledger.ledger.market.features.orders import indexes, reports, views
 from p2pledger.ledger.market.features.orders.invariants import check_orders
 from p2pledger.ledger.market.features.orders.retention import RETENTIONS
 from p2pledger.ledger.market.features.orders.rules import RULES, expire_order
@@ -43,6 +43,7 @@ ORDERS: Final = Feature(
         View("order_records", views.order_records, (Reference("after", optional=True),), Tells.OWN),
         View("explain", views.explain, _EXPLAIN, Tells.PUBLIC),
     ),
+    indexes=(indexes.RELEASES,),
     invariants=(check_orders,),
     encumbrancers=NotApplicable("frozen units stay in their bucket, and a guard stops their movement"),
     tasks=_NO_DEBT,

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.orders import OrderRow, name_of
+from p2pledger.ledger.market.features.orders.indexes import RELEASES
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import Fields
@@ -29,18 +32,14 @@ def orders(read: Reading, fields: Fields) -> OrderList:
 def order_records(read: Reading, fields: Fields) -> OrderRecords:
     """The same, with when each was made and ended, and which release lifted which order."""
     after = optional(fields, "after")
-    rows = dict(read.books.rows(OrderRow))
-    lifted_by = {row.lifts: key for key, row in rows.items() if row.lifts}
-    lines: list[OrderRecord] = []
-    for key, row in rows.items():
-        if key <= after or not _concerns(read, row):
-            continue
-        if len(lines) == PAGE:
-            return OrderRecords(tuple(lines), lines[-1].line.id)
-        lines.append(
-            OrderRecord(_order_line(key, row), row.entered_ms, row.ended_ms, row.lifts, lifted_by.get(key, b""))
-        )
-    return OrderRecords(tuple(lines), b"")
+    rows = (each for each in read.books.rows(OrderRow, after=after or None) if _concerns(read, each[1]))
+    page = dict(islice(rows, PAGE))
+    lifted_by = {row.lifts: key for key, row in read.indexed(RELEASES, page)}
+    lines = [
+        OrderRecord(_order_line(key, row), row.entered_ms, row.ended_ms, row.lifts, lifted_by.get(key, b""))
+        for key, row in page.items()
+    ]
+    return OrderRecords(tuple(lines), lines[-1].line.id if any(rows) else b"")
 
 
 def _concerns(read: Reading, row: OrderRow) -> bool:

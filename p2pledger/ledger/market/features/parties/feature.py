@@ -14,7 +14,7 @@ from p2pledger.ledger.market.feature import (
     Feature,
     NotApplicable,
 )
-from p2pledger.ledger.market.features.parties import claims, omnibus, permissions, registration
+from p2pledger.ledger.market.features.parties import claims, indexes, omnibus, permissions, registration
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.tables import Party
 
@@ -26,6 +26,7 @@ PARTIES: Final = Feature(
     rules={**registration.RULES, **omnibus.RULES, **permissions.RULES, **claims.RULES},
     scheduled_tasks={DueKind.FLAG_ASSETS: permissions.flag_assets, DueKind.MERGE_HOLDER: registration.merge_holder},
     views=(),
+    indexes=(indexes.SHARES,),
     invariants=(),
     encumbrancers=_NO_UNITS,
     tasks=NotApplicable("its operations take effect at once"),

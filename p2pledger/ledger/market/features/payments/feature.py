@@ -12,7 +12,7 @@ from p2pledger.ledger.market.feature import (
     StatusEvents,
     View,
 )
-from p2pledger.ledger.market.features.payments import money, reports, rules, views
+from p2pledger.ledger.market.features.payments import indexes, money, reports, rules, views
 from p2pledger.ledger.market.features.payments.invariants import check_payments
 from p2pledger.ledger.market.features.payments.retention import RETENTIONS
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -26,6 +26,7 @@ PAYMENTS: Final = Feature(
     rules={**money.RULES, **rules.RULES},
     scheduled_tasks={DueKind.PAYMENT_RETRY: rules.retry_payment},
     views=(View("money_supply", views.money_supply, (), Tells.PUBLIC),),
+    indexes=(indexes.WAITING_PAYMENTS, indexes.SETTLED_PAYMENTS),
     invariants=(check_payments,),
     encumbrancers=(Encumbrancer("payment", Bucket.PENDING, Table.PAYMENTS, withdraw=rules.cancel_for_order),),
     tasks=reports.tasks,

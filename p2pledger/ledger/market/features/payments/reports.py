@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import cache
+from itertools import accumulate
 
 from p2pledger.ledger.market.conditions.money import Money
 from p2pledger.ledger.market.feature import (
     Receivable,
 )
-from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus, queue_of
+from p2pledger.ledger.market.features.payments.indexes import WAITING_PAYMENTS
+from p2pledger.ledger.market.features.payments.rules import Payment, queue_of
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
@@ -17,15 +20,20 @@ from p2pledger.primitives.responses.views import TaskLine
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the payments that wait for reserves, for the payer and the payer's bank."""
-    for item in read.scheduled(DueKind.PAYMENT_RETRY):
-        yield from _payment_tasks(read, item.reference, accounts)
+
+    @cache
+    def running_totals(asset: bytes) -> dict[bytes, int]:
+        queue = dict(queue_of(read.books, asset))
+        return dict(zip(queue, accumulate(queue.values()), strict=True))
+
+    for identifier, row in read.queued(WAITING_PAYMENTS, accounts, DueKind.PAYMENT_RETRY):
+        yield from _payment_tasks(read, identifier, row, accounts, running_totals)
 
 
-def _payment_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> Iterator[TaskLine]:
+def _payment_tasks(
+    read: Reading, identifier: bytes, row: Payment, accounts: set[bytes], totals: Callable[[bytes], dict[bytes, int]]
+) -> Iterator[TaskLine]:
     books = read.books
-    row = books.row(Payment, identifier)
-    if row is None or row.status is not PaymentStatus.WAITING:
-        return
     bank = books.asset(row.source_asset)
     concerned = sorted(accounts & ({row.payer} if bank is None else {row.payer, bank.issuer}))
     if not concerned:
@@ -33,11 +41,7 @@ def _payment_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> It
     what = f"payment {identifier.hex()[:8]} waits for reserves of the payer's bank"
     money = books.row(Money, row.source_asset)
     if money is not None:
-        needed = 0
-        for waiting, amount in queue_of(books, row.source_asset):
-            needed += amount
-            if waiting == identifier:
-                break
+        needed = totals(row.source_asset)[identifier]
         free = books.holding(money.reserve_asset, money.reserve_account).free
         if free < needed and read.scope.may_read(money.reserve_account, money.reserve_asset):
             what += f": {lacks_text(short_line(read, money.reserve_account, money.reserve_asset, needed, free))}"
@@ -48,7 +52,7 @@ def _payment_tasks(read: Reading, identifier: bytes, accounts: set[bytes]) -> It
 
 def exposure(read: Reading) -> Iterator[Receivable]:
     """Yield the waiting payments. Their money is set aside, so they are secured."""
-    for _, row in read.books.rows(Payment):
-        if row.status is PaymentStatus.WAITING and read.scope.may_read_any((row.payer, row.payee), row.source_asset):
+    for _, row in read.indexed(WAITING_PAYMENTS, read.subjects or None):
+        if read.scope.may_read_any((row.payer, row.payee), row.source_asset):
             yield Receivable(row.payee, row.payer, row.source_asset, "payments", row.amount)
             yield Receivable(row.payee, row.payer, row.source_asset, "secured", row.amount)

@@ -10,7 +10,7 @@ from p2pledger.ledger.market.feature import (
     NotApplicable,
     View,
 )
-from p2pledger.ledger.market.features.recovery import porting, reports, rules, views
+from p2pledger.ledger.market.features.recovery import indexes, porting, reports, rules, views
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import (
@@ -25,6 +25,7 @@ RECOVERY: Final = Feature(
     rules={**porting.RULES, **rules.RULES},
     scheduled_tasks={DueKind.RECOVERY: rules.complete_recovery, DueKind.GUARDIANS: rules.change_guardians},
     views=(View("recovery", views.recovery, (Account("account"),), Tells.OWN),),
+    indexes=(indexes.PENDING_RECOVERIES, indexes.GUARDIANS_CHANGES),
     invariants=(),
     encumbrancers=_NO_UNITS,
     tasks=reports.tasks,

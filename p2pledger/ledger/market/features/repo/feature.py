@@ -10,7 +10,7 @@ from p2pledger.ledger.market.feature import (
     NotApplicable,
     View,
 )
-from p2pledger.ledger.market.features.repo import close_out, events, opening, reports, views
+from p2pledger.ledger.market.features.repo import close_out, events, indexes, opening, reports, views
 from p2pledger.ledger.market.features.repo.income import collect_debt
 from p2pledger.ledger.market.features.repo.invariants import check_repos
 from p2pledger.ledger.market.features.repo.legs import settle_repo
@@ -35,6 +35,7 @@ REPO: Final = Feature(
         View("repos", views.repos, (Account("party"), Reference("after", optional=True)), Tells.OWN),
         View("repo", views.repo, (Reference("repo"),), Tells.OWN),
     ),
+    indexes=(indexes.LATE_REPOS, indexes.WAITING_AGREEMENTS, indexes.REPO_DEBTS),
     invariants=(check_repos,),
     encumbrancers=(
         Encumbrancer("repo", Bucket.PLEDGED, Table.REPOS, key=RepoRow.key),

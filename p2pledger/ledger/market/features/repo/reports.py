@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from typing import Any
 
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
 from p2pledger.ledger.market.conditions.corporate_actions import open_actions_of, payable, require_action
@@ -13,11 +14,11 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.repo.cover import margin_of, pledges_of
 from p2pledger.ledger.market.features.repo.delivery import Delivery
+from p2pledger.ledger.market.features.repo.indexes import LATE_REPOS, REPO_DEBTS, WAITING_AGREEMENTS
 from p2pledger.ledger.market.features.repo.legs import step, with_late_days
 from p2pledger.ledger.market.features.repo.rows import (
     AgreementOf,
     AgreementRow,
-    DebtRow,
     RepoRow,
     calendar_under,
     debts_under,
@@ -25,8 +26,9 @@ from p2pledger.ledger.market.features.repo.rows import (
     require_agreement,
 )
 from p2pledger.ledger.market.features.repo.views import repo_tasks
-from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.indexes import Index
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.repos import IncomeTo
 from p2pledger.primitives.responses.views import TaskLine
@@ -34,14 +36,26 @@ from p2pledger.primitives.responses.views import TaskLine
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield failed deliveries, margin calls, unpaid debts and missing prices."""
-    for item in read.scheduled(DueKind.REPO, DueKind.REPO_MARGIN, DueKind.REPO_DEBT):
-        yield from repo_tasks(read, item, accounts)
+    indexes: dict[DueKind, Index[Any]] = {
+        DueKind.REPO: LATE_REPOS,
+        DueKind.REPO_MARGIN: WAITING_AGREEMENTS,
+        DueKind.REPO_DEBT: REPO_DEBTS,
+    }
+    for kind, index in indexes.items():
+        for key, row in read.queued(index, accounts, kind):
+            yield from repo_tasks(read, DueItem(row.next_ms, kind, key[1:33]), accounts)
+
+
+def _agreements_of(read: Reading, accounts: Iterable[bytes]) -> list[bytes]:
+    keys = (key for account in accounts for key, _ in read.books.rows(AgreementOf, AgreementOf.prefix(account)))
+    return sorted({key[33:65] for key in keys})
 
 
 def exposure(read: Reading) -> Iterator[Receivable]:
     """Yield the cash and the equivalent securities of running repos, their pledges, and debts."""
     books = read.books
-    for _, agreement in books.rows(AgreementRow):
+    own = (require_agreement(books, identifier) for identifier in _agreements_of(read, read.subjects))
+    for agreement in own if read.subjects else (row for _, row in books.rows(AgreementRow)):
         terms = agreement.terms
         if not read.scope.may_read_any((terms.by, terms.other)):
             continue
@@ -53,7 +67,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
         for pledge in pledges_of(books, terms, repos):
             creditor = terms.other if pledge.account == terms.by else terms.by
             yield Receivable(creditor, pledge.account, pledge.asset, "secured", pledge.units)
-    for _, debt in books.rows(DebtRow):
+    for _, debt in read.indexed(REPO_DEBTS, read.subjects or None):
         if read.scope.may_read_any((debt.payer, debt.payee)):
             yield Receivable(
                 debt.payee, debt.payer, debt.money, "overdue" if debt.delay.why else "payments", debt.total
@@ -63,8 +77,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
     """Yield the remaining legs, margin, income and debts of open repos. One without an end date has no repurchase."""
     books = read.books
-    keys = (key for account in accounts for key, _ in books.rows(AgreementOf, AgreementOf.prefix(account)))
-    for agreement in sorted({key[33:65] for key in keys}):
+    for agreement in _agreements_of(read, accounts):
         calendar = calendar_under(books, agreement)
         today = calendar.business_day_from(calendar.day_of(read.place.time_ms))
         last_days = []

@@ -65,6 +65,7 @@ RETENTION: Final = Feature(
     rules={},
     scheduled_tasks={},
     views=(View("retirement", retirement, (), Tells.PUBLIC),),
+    indexes=(),
     invariants=(check_pages,),
     encumbrancers=_NO_BUSINESS,
     tasks=_NO_BUSINESS,

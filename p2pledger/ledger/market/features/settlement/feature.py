@@ -11,7 +11,7 @@ from p2pledger.ledger.market.feature import (
     StatusEvents,
     View,
 )
-from p2pledger.ledger.market.features.settlement import instruction_rules, reports, settling, views
+from p2pledger.ledger.market.features.settlement import indexes, instruction_rules, reports, settling, views
 from p2pledger.ledger.market.features.settlement.agreement import expire_instruction, reindex_unmatched
 from p2pledger.ledger.market.features.settlement.credit import rules as credit_rules
 from p2pledger.ledger.market.features.settlement.credit import views as credit_views
@@ -90,6 +90,18 @@ SETTLEMENT: Final = Feature(
         View("limits", credit_views.limits, (_PARTY, _AFTER_KEY), Tells.OWN),
         View("fail_rules", fail_views.fail_rules, (Text("calendar", 1, 16),), Tells.PUBLIC),
         View("penalties", fail_views.penalties, (Account("party"), _AFTER_KEY), Tells.OWN),
+    ),
+    indexes=(
+        indexes.PARTICIPATIONS,
+        indexes.OPEN_INSTRUCTIONS,
+        indexes.REFERENCES,
+        indexes.SETTLED_INSTRUCTIONS,
+        indexes.OUTCOME_COUNTS,
+        indexes.PENALTIES,
+        indexes.UNPAID_PENALTIES,
+        indexes.UNPRICED_PENALTIES,
+        indexes.MANDATES,
+        indexes.MARKET_CLAIMS,
     ),
     invariants=(check_settlement,),
     encumbrancers=(

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Collection, Iterator
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus
@@ -15,8 +14,9 @@ from p2pledger.ledger.market.feature import (
 from p2pledger.ledger.market.features.settlement.closures import foreseen
 from p2pledger.ledger.market.features.settlement.credit.views import limit_tasks
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Debt, Penalty
-from p2pledger.ledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, price_tasks
+from p2pledger.ledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, unpriced_tasks
 from p2pledger.ledger.market.features.settlement.fees import visible_legs
+from p2pledger.ledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, UNPAID_PENALTIES, queued_instructions
 from p2pledger.ledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
 from p2pledger.ledger.market.features.settlement.reasons import Standing, moved_text
 from p2pledger.ledger.market.features.settlement.rows import (
@@ -39,21 +39,18 @@ from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
-_OPEN: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
-"""An open instruction has one scheduled task of these kinds, unless it is in a netting cycle that is closing."""
-
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the tasks of these accounts from open instructions, market claims, limits and penalties."""
     # What is left of each holding after the instructions that are due earlier.
     left: dict[tuple[bytes, bytes], int] = {}
-    for item in read.scheduled(*_OPEN):
+    for item in queued_instructions(read, accounts):
         yield from _instruction_tasks(read, item.reference, accounts, left)
     if not read.place.has(Gate.CLAIMS_NEVER_LAPSE):  # Later an unpaid claim is an obligation.
         for item in read.scheduled(DueKind.PAY_CLAIMS):
             yield from _claim_tasks(read, item, accounts)
     yield from limit_tasks(read, accounts)
-    yield from price_tasks(read, read.scheduled(DueKind.ASSESS_PENALTIES), accounts)
+    yield from unpriced_tasks(read, accounts)
     yield from debt_tasks(read, accounts)
 
 
@@ -172,22 +169,21 @@ def accounts_concerned(books: Books, key: bytes, row: InstructionRow) -> Iterato
 
 def exposure(read: Reading) -> Iterator[Receivable]:
     """Yield the legs of matched, unsettled instructions, and unpaid penalties. A locked leg is secured."""
-    for key, row in read.books.rows(InstructionRow):
-        if row.is_open and row.is_principal and row.matched is Matched.MATCHED and concerns(read, key, row):
+    for key, row in read.indexed(OPEN_INSTRUCTIONS, read.subjects or None):
+        if row.matched is Matched.MATCHED and concerns(read, key, row):
             for leg in visible_legs(read.scope, read.books, key, row):
                 yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
                 if row.is_locked:
                     yield Receivable(leg.taker, leg.giver, leg.asset, "secured", leg.amount)
-    for _, debt in read.books.rows(Debt):
-        penalty = read.books.row(Penalty, debt.penalty)
-        if penalty is not None and read.scope.may_read_any((penalty.debtor, penalty.creditor)):
+    for penalty in _unpaid_penalties(read, read.subjects or None):
+        if read.scope.may_read_any((penalty.debtor, penalty.creditor)):
             yield Receivable(penalty.creditor, penalty.debtor, penalty.money, "overdue", penalty.amount - penalty.paid)
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
     """Yield the legs of open instructions, as the party's own side instructed them, and unpaid penalties."""
     books = read.books
-    for item in read.scheduled(*_OPEN):
+    for item in queued_instructions(read, accounts):
         row = books.row(InstructionRow, item.reference)
         if row is None or not row.is_open or not row.is_principal:
             continue
@@ -195,7 +191,13 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
         for leg in legs_of(books, own):
             amount = direction(accounts, leg.taker, leg.giver) * leg.amount
             yield CashFlow(leg.asset, row.settle_day, amount, "instruction", row.matched is Matched.MATCHED)
-    for _, debt in books.rows(Debt):
-        if (penalty := books.row(Penalty, debt.penalty)) is not None:
-            sign = direction(accounts, penalty.creditor, penalty.debtor)
-            yield CashFlow(penalty.money, 0, sign * (penalty.amount - penalty.paid), "penalty")
+    for penalty in _unpaid_penalties(read, accounts):
+        sign = direction(accounts, penalty.creditor, penalty.debtor)
+        yield CashFlow(penalty.money, 0, sign * (penalty.amount - penalty.paid), "penalty")
+
+
+def _unpaid_penalties(read: Reading, accounts: Collection[bytes] | None) -> Iterator[Penalty]:
+    """Without the indexes, those of other accounts are among them."""
+    if read.has_indexes:
+        return (penalty for _, penalty in read.indexed(UNPAID_PENALTIES, accounts))
+    return filter(None, (read.books.row(Penalty, debt.penalty) for _, debt in read.books.rows(Debt)))

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from itertools import islice, product
 from typing import Final
 
+from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.conditions.parties import party_of
@@ -11,6 +14,14 @@ from p2pledger.ledger.market.conditions.venues import Venue
 from p2pledger.ledger.market.features.settlement.closures import foreseen
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.ledger.market.features.settlement.fees import digest_for, visible_legs
+from p2pledger.ledger.market.features.settlement.indexes import (
+    OUTCOME_COUNTS,
+    OUTCOMES,
+    PARTICIPATIONS,
+    REFERENCES,
+    outcome_of,
+    reference_subject,
+)
 from p2pledger.ledger.market.features.settlement.reasons import Standing
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -27,8 +38,10 @@ from p2pledger.ledger.market.features.settlement.settling import simulate_settle
 from p2pledger.ledger.market.features.settlement.shortfalls import short_of_legs
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.ledger.market.reading.budget import Pager
+from p2pledger.ledger.market.reading.indexes import count_of
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.responses.views import (
     Forecast,
     InstructionLine,
@@ -54,8 +67,8 @@ __all__ = [
     "venue_report",
 ]
 
-_MOST_UNSEEN: Final = 10_000
-"""Most trades of others that are looked at for a page in a closed network."""
+_MAX_SEARCHED: Final = 10_000
+"""The instructions that are searched for one page in a closed network, unless the reader names its own party."""
 
 
 def _line(identifier: bytes, row: InstructionRow, code: str) -> InstructionLine:
@@ -186,51 +199,65 @@ def instruction_list(read: Reading, fields: Fields) -> ReasonList:
 
 def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes, limit: int) -> ReasonList:
     """A page of instructions, with the codes that the party reads; those of their makers where none is named."""
-    accounts, makers = (read.accounts(party) if party else []), (read.accounts(by) if by else [])
+    accounts, makers = set(read.accounts(party) if party else ()), set(read.accounts(by) if by else ())
     lines: list[ReasonLine] = []
-    unseen, place = 0, b""
-    rows = read.rows_with(InstructionRow, reference, after) if reference else None
-    for key, row in rows or read.books.rows(InstructionRow, after=after or None):
+    pager, rows = _candidates(read, accounts or makers, reference, after)
+    for key, row in rows:
         if (reference and row.reference != reference) or (by and row.by not in makers):
             continue
-        if party and not _takes_part(read.books, key, row, accounts):
+        if (party and not _takes_part(read.books, key, row, accounts)) or not concerns(read, key, row):
             continue
-        if not read.scope.reads_all:
-            # A page ends where others' trades were enough work, at a boundary that names none of them.
-            if unseen >= _MOST_UNSEEN and key[:2] != place:
-                return ReasonList(tuple(lines), place + b"\xff" * 30)
-            place = key[:2]
-            if not concerns(read, key, row):
-                unseen += 1
-                continue
         if len(lines) == limit:
             return ReasonList(tuple(lines), lines[-1].line.id if lines else b"")
         row = foreseen(read.books, row)
         standing = Standing(read, key, row)
         lines.append(ReasonLine(_line(key, row, standing.code(party or row.by)), standing.sentence))
-    return ReasonList(tuple(lines), b"")
+    return ReasonList(tuple(lines), pager.next)
 
 
-def _takes_part(books: Books, identifier: bytes, row: InstructionRow, accounts: list[bytes]) -> bool:
+def _candidates(
+    read: Reading, accounts: set[bytes], reference: str, after: bytes
+) -> tuple[Pager, Iterable[tuple[bytes, InstructionRow]]]:
+    """Return instructions by identifier that include all with this reference and a participant among the accounts."""
+    pager, books = Pager(read), read.books
+    if reference and read.has_indexes:
+        return pager, pager.rows(read.indexed(REFERENCES, {reference_subject(reference)}, after))
+    if reference:
+        stored, wanted = queries.rows(read.version, InstructionRow.table, after=after or None), encode(reference)
+        return pager, ((key, InstructionRow.decode(data)) for key, data in pager.rows(stored) if wanted in data)
+    is_entitled = all(map(read.scope.may_read, accounts)) if accounts else read.scope.reads_all
+    if is_entitled and accounts and read.has_indexes:
+        return pager, pager.rows(read.candidates(PARTICIPATIONS, InstructionRow, accounts, after))
+    if not is_entitled:  # The end of a page must not depend on how many trades another party has.
+        pager = Pager(read, max_rows=_MAX_SEARCHED)
+    return pager, pager.rows(books.rows(InstructionRow, after=after or None))
+
+
+def _takes_part(books: Books, identifier: bytes, row: InstructionRow, accounts: set[bytes]) -> bool:
     if row.by in accounts or row.counterparty in accounts:
         return True
-    keys = (affirmation_key(identifier, account) for account in accounts)
-    return any(books.row(AffirmationRow, key) is not None for key in keys)
+    if len(accounts) > row.participants:
+        return any(account in accounts for account, _ in participants_of(books, identifier))
+    return any(books.row(AffirmationRow, affirmation_key(identifier, account)) is not None for account in accounts)
 
 
 def venue_report(read: Reading, fields: Fields) -> VenueReport:
     """What became of a venue's instructions. ``after`` and ``limit`` are for the lines; the counts are of all."""
     venue, after = fields.binary("venue", 32), optional(fields, "after")
     limit = fields.integer("limit", most=PAGE)
-    accounts = set(read.accounts_for("the trades of", venue))
-    counts = dict.fromkeys(("settled", "failing", "pending", "cancelled"), 0)
-    lines: list[InstructionLine] = []
-    for key, row in read.books.rows(InstructionRow):
-        if row.by not in accounts:
-            continue
-        ended = row.processing in (Processing.CANCELLED, Processing.REJECTED)
-        counts["cancelled" if ended else row.settlement.name.lower()] += 1
-        if key > after and len(lines) < limit:
-            lines.append(_line(key, foreseen(read.books, row), Standing(read, key, row).code(venue)))
+    accounts, counts = set(read.accounts_for("the trades of", venue)), dict.fromkeys(OUTCOMES, 0)
+    page: list[tuple[bytes, InstructionRow]] = []
+    if read.has_indexes:
+        for account, (number, outcome) in product(accounts, enumerate(OUTCOMES)):
+            counts[outcome] += count_of(read.books, OUTCOME_COUNTS, account + bytes((number,)))
+        rows = read.candidates(PARTICIPATIONS, InstructionRow, accounts, after)
+        page += islice((each for each in rows if each[1].by in accounts), limit)
+    else:
+        for key, row in read.books.rows(InstructionRow):
+            if row.by in accounts:
+                counts[OUTCOMES[outcome_of(row)]] += 1
+                if key > after and len(page) < limit:
+                    page.append((key, row))
+    lines = [_line(key, foreseen(read.books, row), Standing(read, key, row).code(venue)) for key, row in page]
     assets = tuple(VenueAsset(key[:16], row.on) for key, row in read.books.rows(Venue) if key[16:] in accounts)
     return VenueReport(venue, read.name(venue), assets, **counts, lines=tuple(lines))

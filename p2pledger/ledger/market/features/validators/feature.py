@@ -61,6 +61,7 @@ VALIDATORS: Final = Feature(
         View("capacity", capacity, (), Tells.PUBLIC),
         View("evidence", evidence, (Blob("after", 0, 40),), Tells.PUBLIC),
     ),
+    indexes=(),
     invariants=(check_native,),
     encumbrancers=_NO_UNITS,
     tasks=NotApplicable("nodes attest and report by themselves"),

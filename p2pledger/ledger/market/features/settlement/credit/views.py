@@ -11,6 +11,7 @@ from p2pledger.ledger.market.conditions.limits import LimitRow, available_under,
 from p2pledger.ledger.market.conditions.parties import has_role
 from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.ledger.market.reading.budget import Pager
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.tables import PART_KEY_WIDTH, Table
 from p2pledger.primitives.codec import Fields
@@ -29,7 +30,8 @@ def limits(read: Reading, fields: Fields) -> Limits:
     party, after = optional(fields, "party"), optional(fields, "after", PART_KEY_WIDTH)
     accounts = set(read.accounts_for("the limits of", party)) if party else None
     lines: list[LimitLine] = []
-    for key, data in queries.rows(read.version, Table.CREDIT, after=after or None):
+    pager = Pager(read, 3)
+    for key, data in pager.rows(queries.rows(read.version, Table.CREDIT, after=after or None)):
         if key[0] > CommitmentRow.kind:
             break
         limit = None if key[0] == CommitmentRow.kind else LimitRow.decode(data)
@@ -38,7 +40,7 @@ def limits(read: Reading, fields: Fields) -> Limits:
             lines.append(_position_line(read, key, data) if limit is None else _limit_line(read, key, limit))
             if len(lines) == PAGE:
                 return Limits(tuple(lines), key)
-    return Limits(tuple(lines), b"")
+    return Limits(tuple(lines), pager.next)
 
 
 def _limit_line(read: Reading, key: bytes, row: LimitRow) -> LimitLine:

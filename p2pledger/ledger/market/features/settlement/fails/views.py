@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from operator import attrgetter
 
 from p2pledger.ledger.market.conditions.calendars import calendar_key, require_calendar
-from p2pledger.ledger.market.features.settlement.fails.collection import debts_of
+from p2pledger.ledger.market.features.settlement.fails.collection import after_cut_off_ms, debts_of
 from p2pledger.ledger.market.features.settlement.fails.outages import running_days_after
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty, PenaltyStatus
-from p2pledger.ledger.market.features.settlement.fails.settings import CategoryRow, fail_rules_of
+from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.ledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of
+from p2pledger.ledger.market.features.settlement.indexes import MANDATES, PENALTIES, UNPRICED_PENALTIES
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of, require_instruction
-from p2pledger.ledger.market.holdings.due import DueItem
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.ledger.market.reading.budget import Pager
+from p2pledger.ledger.market.reading.indexes import EVERYBODY
 from p2pledger.ledger.tables import PART_KEY_WIDTH
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
@@ -48,13 +52,17 @@ def penalties(read: Reading, fields: Fields) -> Penalties:
     party, after = fields.binary("party", 32), optional(fields, "after", PART_KEY_WIDTH)
     listed = tuple(read.accounts_for("the penalties of", party))
     accounts, lines = set(listed), list[PenaltyLine]()
-    for key, penalty in read.books.rows(Penalty, after=after or None):
+    pager = Pager(read, 3)
+    rows = (
+        read.indexed(PENALTIES, accounts, after) if read.has_indexes else read.books.rows(Penalty, after=after or None)
+    )
+    for key, penalty in pager.rows(rows):
         row = require_instruction(read.books, key[1:33])
         if not accounts.isdisjoint((penalty.debtor, penalty.creditor, row.by)):
             lines.append(_line(read, key[1:33], row, penalty))
             if len(lines) == PAGE:
                 return Penalties(listed, tuple(lines), key)
-    return Penalties(listed, tuple(lines), b"")
+    return Penalties(listed, tuple(lines), pager.next)
 
 
 def _line(read: Reading, identifier: bytes, row: InstructionRow, penalty: Penalty) -> PenaltyLine:
@@ -93,6 +101,19 @@ def buy_in_tasks(
             yield TaskLine("deliver", identifier, each.debtor, calendar.cut_off_ms(day), what)
 
 
+def unpriced_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Return the tasks of these accounts as publishers. Other accounts read no penalty."""
+    if not any(accounts.intersection(row.terms.publishers) for _, row in read.books.rows(FailRulesRow)):
+        return iter(())
+    if not read.has_indexes:
+        return price_tasks(read, read.scheduled(DueKind.ASSESS_PENALTIES), accounts)
+    items = []
+    for identifier in {key[1:33]: None for key, _ in read.indexed(UNPRICED_PENALTIES, {EVERYBODY})}:
+        calendar = require_calendar(read.books, require_instruction(read.books, identifier).calendar)
+        items.append(DueItem(after_cut_off_ms(calendar, read.place.time_ms), DueKind.ASSESS_PENALTIES, identifier))
+    return price_tasks(read, sorted(items, key=attrgetter("time_ms")), accounts)
+
+
 def price_tasks(read: Reading, items: list[DueItem], accounts: set[bytes]) -> Iterator[TaskLine]:
     """The reference prices that penalties wait for, each once. They name no trade, which publishers may not read."""
     missing: dict[tuple[bytes, bytes, int], int] = {}
@@ -110,9 +131,7 @@ def price_tasks(read: Reading, items: list[DueItem], accounts: set[bytes]) -> It
 
 def debt_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Penalties that an account owes, and why they are not paid."""
-    for key, mandate in read.books.rows(Mandate):
-        if mandate.account not in accounts:
-            continue
+    for key, mandate in read.indexed(MANDATES, accounts):
         owed = sum(penalty.amount - penalty.paid for _, _, penalty in debts_of(read.books, key[1:33]))
         if not owed:
             continue

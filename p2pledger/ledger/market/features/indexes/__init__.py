@@ -1,0 +1,1 @@
+"""Maintains the indexes that the features declare for their views."""

@@ -1,0 +1,381 @@
+/* Updates the indexes of instructions from the rows that a block changed.
+ *
+ * The reference is ledger/market/features/settlement/indexes.py for the entries, and change_entries() in
+ * ledger/market/reading/indexes.py for the pages. Both paths must write the same rows. */
+
+#include "market/instructions.h"
+
+#include "allocator.h"
+
+#include <stdlib.h>
+
+enum {
+    KEY = 81,
+    PART = 6, /* bytes of an identifier in an entry */
+    ENTRY = INDEX_SUBJECT_BYTES + PART,
+    PAGE_ENTRIES = INDEX_PAGE_BYTES / ENTRY,
+    COUNTED = 33,      /* a maker and an outcome */
+    OUTCOME_ENDED = 3, /* cancelled or rejected; the other outcomes are the statuses of settlement */
+    INDEXES = INDEX_OUTCOME_COUNTS + 1,
+};
+
+struct buffer {
+    uint8_t *bytes;
+    size_t size, capacity;
+};
+
+/* The changes of each index: an entry, followed by one byte that is 1 to add it and 0 to remove it. */
+struct update {
+    struct buffer changes[INDEXES], entries;
+    int is_out_of_memory;
+};
+
+static int append(struct update *update, struct buffer *buffer, const uint8_t *bytes, size_t size)
+{
+    if (buffer->size + size > buffer->capacity) {
+        size_t capacity = 2 * (buffer->size + size) + 1024;
+        void *memory = p2l_reallocate(buffer->bytes, capacity);
+        if (memory == NULL) {
+            update->is_out_of_memory = 1;
+            return 0;
+        }
+        buffer->bytes = memory;
+        buffer->capacity = capacity;
+    }
+    if (size > 0)
+        memcpy(buffer->bytes + buffer->size, bytes, size);
+    buffer->size += size;
+    return 1;
+}
+
+static int compare_entries(const void *one, const void *other)
+{
+    return memcmp(one, other, ENTRY);
+}
+
+static int compare_counted(const void *one, const void *other)
+{
+    return memcmp(one, other, COUNTED);
+}
+
+/* Entries ------------------------------------------------------------------------------------------------------- */
+
+/* The fields of an instruction that its entries depend on. All are zero where there is no row. */
+struct fields {
+    const uint8_t *by, *legs_digest;
+    struct p2l_span reference;
+    uint64_t participants, outcome, settled_height;
+    int is_open_principal;
+};
+
+static int skip(struct p2l_reader *reader, int count)
+{
+    while (count-- > 0)
+        if (!p2l_skip_value(reader, 2))
+            return 0;
+    return 1;
+}
+
+/* Unlike p2l_instruction_read(), this reads every version of the row: a later one only appends fields. */
+static int read_fields(struct p2l_span value, struct fields *row)
+{
+    struct p2l_reader reader = p2l_reader_over(value);
+    uint64_t count, processing, settlement, height;
+    uint8_t is_principal;
+    memset(row, 0, sizeof *row);
+    if (value.data == NULL)
+        return 1;
+    if (!p2l_read_array(&reader, &count) || !skip(&reader, 1) || !p2l_read_bytes(&reader, 32, &row->by) ||
+        !skip(&reader, 2) || !p2l_read_text(&reader, 0, SIZE_MAX, &row->reference.data))
+        return 0;
+    row->reference.size = (size_t)(reader.data + reader.position - row->reference.data);
+    if (!skip(&reader, 5) || !p2l_read_bytes(&reader, 32, &row->legs_digest) || !skip(&reader, 1) ||
+        !p2l_read_uint(&reader, &processing) || !skip(&reader, 1) || !p2l_read_uint(&reader, &settlement) ||
+        !skip(&reader, 2) || !p2l_read_uint(&reader, &row->participants) || !skip(&reader, 4) ||
+        !p2l_read_head(&reader, &is_principal) || !skip(&reader, 8) || !p2l_read_fields(&reader, 2) ||
+        !p2l_read_uint(&reader, &height))
+        return 0;
+    row->outcome = processing > ACCEPTED ? OUTCOME_ENDED : settlement;
+    row->is_open_principal = is_principal == 0xc3 && processing <= ACCEPTED && settlement != SETTLED;
+    row->settled_height = is_principal == 0xc3 ? height : 0;
+    return 1;
+}
+
+static int note(struct update *update, int index, const uint8_t *subject, const uint8_t *id, int adds)
+{
+    uint8_t change[ENTRY + 1];
+    memcpy(change, subject, INDEX_SUBJECT_BYTES);
+    memcpy(change + INDEX_SUBJECT_BYTES, id, PART);
+    change[ENTRY] = (uint8_t)adds;
+    return append(update, &update->changes[index], change, sizeof change);
+}
+
+/* One entry for each participant, deliverer and receiver, however often it occurs. */
+static int note_open(struct update *update, const struct p2l_state *state, const uint8_t *id, int adds)
+{
+    struct buffer *changes = &update->changes[INDEX_OPEN_INSTRUCTIONS];
+    const size_t start = changes->size;
+    size_t kept = start;
+    struct p2l_cursor cursor;
+    struct p2l_span key, value;
+    p2l_cursor_open(&cursor, state, AFFIRMATIONS, id, 32, NULL);
+    while (p2l_cursor_next(&cursor, &key, &value))
+        if (!note(update, INDEX_OPEN_INSTRUCTIONS, key.data + 32, id, adds))
+            return 0;
+    p2l_cursor_open(&cursor, state, LEGS, id, 32, NULL);
+    while (p2l_cursor_next(&cursor, &key, &value)) {
+        struct p2l_reader reader = p2l_reader_over(value);
+        const uint8_t *giver, *taker;
+        if (!p2l_read_versioned(&reader, 5) || !p2l_read_bytes(&reader, 32, &giver) ||
+            !p2l_read_bytes(&reader, 32, &taker) || !note(update, INDEX_OPEN_INSTRUCTIONS, giver, id, adds) ||
+            !note(update, INDEX_OPEN_INSTRUCTIONS, taker, id, adds))
+            return 0;
+    }
+    if (changes->size > start)
+        qsort(changes->bytes + start, (changes->size - start) / (ENTRY + 1), ENTRY + 1, compare_entries);
+    for (size_t at = start; at < changes->size; at += ENTRY + 1) {
+        if (kept == start || memcmp(changes->bytes + kept - (ENTRY + 1), changes->bytes + at, ENTRY) != 0) {
+            memmove(changes->bytes + kept, changes->bytes + at, ENTRY + 1);
+            kept += ENTRY + 1;
+        }
+    }
+    changes->size = kept;
+    return 1;
+}
+
+/* Notes the entries of one version of a row, except those that the other version is known to share. */
+static int note_instruction(struct update *update, const struct p2l_state *state, const uint8_t *id,
+                            const struct fields *row, const struct fields *other, int adds)
+{
+    uint8_t subject[COUNTED + 1];
+    if (row->by == NULL)
+        return 1;
+    if (row->is_open_principal &&
+        !(other->is_open_principal && row->participants == other->participants &&
+          memcmp(row->legs_digest, other->legs_digest, 32) == 0) &&
+        !note_open(update, state, id, adds))
+        return 0;
+    if (row->reference.size > 0 && (row->reference.size != other->reference.size ||
+                                    memcmp(row->reference.data, other->reference.data, row->reference.size) != 0)) {
+        p2l_sha256_tagged("p2pl.mt1", row->reference.data, row->reference.size, subject);
+        if (!note(update, INDEX_REFERENCES, subject, id, adds))
+            return 0;
+    }
+    p2l_store64(subject, row->settled_height);
+    if (row->settled_height != 0 &&
+        !note(update, INDEX_SETTLED_INSTRUCTIONS, subject + 8 - INDEX_SUBJECT_BYTES, id, adds))
+        return 0;
+    memcpy(subject, row->by, 32);
+    subject[32] = (uint8_t)row->outcome;
+    subject[COUNTED] = (uint8_t)adds;
+    return append(update, &update->changes[INDEX_OUTCOME_COUNTS], subject, sizeof subject);
+}
+
+static int note_changes(struct update *update, const struct p2l_state *before, const struct p2l_state *after)
+{
+    struct p2l_cursor old_rows, new_rows;
+    struct p2l_span key, was, is;
+    p2l_cursor_open(&old_rows, before, AFFIRMATIONS, NULL, 0, NULL);
+    p2l_cursor_open(&new_rows, after, AFFIRMATIONS, NULL, 0, NULL);
+    while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
+        if ((was.data == NULL || is.data == NULL) &&
+            !note(update, INDEX_PARTICIPATIONS, key.data + 32, key.data, is.data != NULL))
+            return 0;
+    p2l_cursor_open(&old_rows, before, INSTRUCTIONS, NULL, 0, NULL);
+    p2l_cursor_open(&new_rows, after, INSTRUCTIONS, NULL, 0, NULL);
+    while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is)) {
+        struct fields old, new;
+        if (!read_fields(was, &old) || !read_fields(is, &new) ||
+            !note_instruction(update, before, key.data, &old, &new, 0) ||
+            !note_instruction(update, after, key.data, &new, &old, 1))
+            return 0;
+    }
+    return 1;
+}
+
+/* Pages and counts ---------------------------------------------------------------------------------------------- */
+
+/* Walks over sorted changes. `entry` is NULL at their end; else `sum` is how often it is added, and is not zero. */
+struct walk {
+    const struct buffer *changes;
+    size_t width, at;
+    const uint8_t *entry;
+    int64_t sum;
+};
+
+static void advance(struct walk *walk)
+{
+    const struct buffer *changes = walk->changes;
+    for (walk->sum = 0; walk->sum == 0 && walk->at < changes->size;) {
+        walk->entry = changes->bytes + walk->at;
+        for (; walk->at < changes->size && memcmp(changes->bytes + walk->at, walk->entry, walk->width) == 0;
+             walk->at += walk->width + 1)
+            walk->sum += changes->bytes[walk->at + walk->width] ? 1 : -1;
+    }
+    if (walk->sum == 0)
+        walk->entry = NULL;
+}
+
+static struct walk sorted_walk(struct buffer *changes, size_t width, int (*compare)(const void *, const void *))
+{
+    struct walk walk = {changes, width, 0, NULL, 0};
+    if (changes->size > 0)
+        qsort(changes->bytes, changes->size / (width + 1), width + 1, compare);
+    advance(&walk);
+    return walk;
+}
+
+static void make_key(uint8_t key[KEY], int kind, int index, const uint8_t *name, size_t size, int padding)
+{
+    memset(key, padding, KEY);
+    key[0] = (uint8_t)kind;
+    key[1] = (uint8_t)index;
+    if (size > 0)
+        memcpy(key + 2, name, size);
+}
+
+/* Returns 0 without memory. */
+static int put_row(struct update *update, struct p2l_state *state, const uint8_t key[KEY], const uint8_t *value,
+                   size_t size)
+{
+    int found;
+    if ((size > 0 ? p2l_state_put(state, SHARED, key, value, size) : p2l_state_delete(state, SHARED, key, &found)) !=
+        P2L_OK)
+        update->is_out_of_memory = 1;
+    return !update->is_out_of_memory;
+}
+
+static int write_counts(struct update *update, struct p2l_state *state)
+{
+    struct walk walk = sorted_walk(&update->changes[INDEX_OUTCOME_COUNTS], COUNTED, compare_counted);
+    for (; walk.entry != NULL; advance(&walk)) {
+        uint8_t key[KEY], row[2 + 9] = {0x92, 1};
+        struct p2l_span value;
+        uint64_t count = 0;
+        int64_t sum;
+        make_key(key, INDEX_COUNT, INDEX_OUTCOME_COUNTS, walk.entry, COUNTED, 0);
+        if (p2l_state_get(state, SHARED, key, &value)) {
+            struct p2l_reader reader = p2l_reader_over(value);
+            if (!p2l_read_versioned(&reader, 2) || !p2l_read_uint(&reader, &count) || count > INT64_MAX / 2)
+                return 0;
+        }
+        sum = (int64_t)count + walk.sum;
+        if (!put_row(update, state, key, row, sum > 0 ? 2 + p2l_write_uint(row + 2, (uint64_t)sum) : 0))
+            return 0;
+    }
+    return 1;
+}
+
+/* The head of a page is written before its entries, over bytes that are no longer needed. */
+enum { HEAD_MAX = 2 + 5 };
+
+static int put_page(struct update *update, struct p2l_state *state, const uint8_t key[KEY], uint8_t *entries, size_t size)
+{
+    const size_t length_bytes = size > UINT16_MAX ? 4 : size > UINT8_MAX ? 2 : 1;
+    uint8_t *row = entries - length_bytes - 3;
+    row[0] = 0x92;
+    row[1] = 1;
+    row[2] = (uint8_t)(0xc4 + length_bytes / 2);
+    for (size_t i = 0; i < length_bytes; i++)
+        row[3 + i] = (uint8_t)(size >> 8 * (length_bytes - 1 - i));
+    return put_row(update, state, key, row, 3 + length_bytes + size);
+}
+
+/* Appends the entries of a page to the update's, with the changes up to the page's bound. */
+static int merge(struct update *update, struct walk *walk, struct p2l_span page, const uint8_t *bound)
+{
+    size_t at = 0;
+    for (; walk->entry != NULL && memcmp(walk->entry, bound, ENTRY) <= 0; advance(walk)) {
+        const size_t start = at;
+        int64_t count = walk->sum;
+        while (at < page.size && memcmp(page.data + at, walk->entry, ENTRY) < 0)
+            at += ENTRY;
+        if (!append(update, &update->entries, page.data + start, at - start))
+            return 0;
+        for (; at < page.size && memcmp(page.data + at, walk->entry, ENTRY) == 0; at += ENTRY)
+            count++;
+        for (; count > 0; count--)
+            if (!append(update, &update->entries, walk->entry, ENTRY))
+                return 0;
+    }
+    return append(update, &update->entries, page.data + at, page.size - at);
+}
+
+static int put_pieces(struct update *update, struct p2l_state *state, int index, const uint8_t key[KEY], size_t count)
+{
+    uint8_t *entries = update->entries.bytes + HEAD_MAX, lower[KEY];
+    const size_t pieces = (count + PAGE_ENTRIES - 1) / PAGE_ENTRIES;
+    size_t start = 0;
+    for (size_t piece = 1; piece < pieces; piece++) {
+        size_t end = (size_t)((uint64_t)count * piece / pieces);
+        if (end <= start)
+            continue;
+        while (end < count && memcmp(entries + ENTRY * end, entries + ENTRY * (end - 1), ENTRY) == 0)
+            end++;
+        if (end == count)
+            break;
+        make_key(lower, INDEX_PAGE, index, entries + ENTRY * (end - 1), ENTRY, 0xff);
+        if (!put_page(update, state, lower, entries + ENTRY * start, ENTRY * (end - start)))
+            return 0;
+        start = end;
+    }
+    return put_page(update, state, key, entries + ENTRY * start, ENTRY * (count - start));
+}
+
+static int write_pages(struct update *update, struct p2l_state *state, int index)
+{
+    struct walk walk = sorted_walk(&update->changes[index], ENTRY, compare_entries);
+    uint8_t key[KEY], last[KEY];
+    size_t count = 0; /* the entries that a sparse page passes on */
+    make_key(last, INDEX_PAGE, index, NULL, 0, 0xff);
+    while (walk.entry != NULL || count > 0) {
+        struct p2l_cursor cursor;
+        struct p2l_span found, value, page = {last, 0};
+        if (count == 0) {
+            make_key(key, INDEX_PAGE, index, walk.entry, ENTRY, 0);
+            update->entries.size = 0;
+            if (!append(update, &update->entries, last, HEAD_MAX))
+                return 0;
+        }
+        p2l_cursor_open(&cursor, state, SHARED, last, 2, key);
+        if (p2l_cursor_next(&cursor, &found, &value)) {
+            struct p2l_reader reader = p2l_reader_over(value);
+            if (!p2l_read_versioned(&reader, 2) || !p2l_read_binary(&reader, 0, SIZE_MAX, &page.data))
+                return 0;
+            page.size = (size_t)(reader.data + reader.position - page.data);
+            memcpy(key, found.data, KEY);
+        } else {
+            memcpy(key, last, KEY);
+        }
+        if (page.size % ENTRY != 0 || !merge(update, &walk, page, key + 2))
+            return 0;
+        count = (update->entries.size - HEAD_MAX) / ENTRY;
+        if (count == 0 || (count < PAGE_ENTRIES / 4 && memcmp(key, last, KEY) != 0)) {
+            if (!put_row(update, state, key, NULL, 0))
+                return 0;
+        } else {
+            if (!put_pieces(update, state, index, key, count))
+                return 0;
+            count = 0;
+        }
+    }
+    return 1;
+}
+
+int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *before, const struct p2l_state *after,
+                           int *is_done)
+{
+    const struct p2l_state *const states[] = {before, after};
+    struct update update = {0};
+    *is_done = p2l_state_width(state, SHARED) == KEY;
+    for (int i = 0; i < 2; i++)
+        *is_done = *is_done && p2l_state_width(states[i], INSTRUCTIONS) == 32 &&
+                   p2l_state_width(states[i], LEGS) == 36 && p2l_state_width(states[i], AFFIRMATIONS) == 64;
+    *is_done = *is_done && note_changes(&update, before, after) && write_counts(&update, state);
+    for (int index = 0; index < INDEXES; index++) {
+        *is_done = *is_done && (index == INDEX_OUTCOME_COUNTS || write_pages(&update, state, index));
+        free(update.changes[index].bytes);
+    }
+    free(update.entries.bytes);
+    return update.is_out_of_memory ? P2L_NO_MEMORY : P2L_OK;
+}

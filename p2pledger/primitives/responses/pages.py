@@ -1,0 +1,82 @@
+"""Pages of the released responses that have no cursor. Each adds ``next``: the ``after`` of the next page, or empty."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, TypeVar
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.responses.views import (
+    ActionLine,
+    BreakLine,
+    ContractLine,
+    IncomeLine,
+    PositionLine,
+    ShareLine,
+    TaskLine,
+)
+from p2pledger.primitives.schema.forms import form_of
+
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, slots=True)
+class TasksPage:
+    party: bytes
+    name: str
+    time_ms: int
+    lines: tuple[TaskLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class PositionsPage:
+    subject: bytes
+    name: str
+    lines: tuple[PositionLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class BeneficiariesPage:
+    account: bytes
+    asset: bytes
+    decimals: int
+    total: int
+    seen_as: str
+    lines: tuple[ShareLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ContractsPage:
+    accounts: tuple[bytes, ...]
+    lines: tuple[ContractLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class IncomePage:
+    party: bytes
+    name: str
+    lines: tuple[IncomeLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ActionsPage:
+    asset: bytes
+    lines: tuple[ActionLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class BreaksPage:
+    lines: tuple[BreakLine, ...]
+    next: bytes
+
+
+def joined(kind: type[_T], pages: Sequence[Any]) -> _T:
+    """Return the released response with the lines of all pages, and the other fields of the last one."""
+    values = {each.name: getattr(pages[-1], each.name) for each in form_of(kind)}
+    return kind(**{**values, "lines": tuple([line for page in pages for line in page.lines])})

@@ -1,0 +1,49 @@
+"""The library joins the pages of a list that one released response cannot hold."""
+
+import pytest
+
+from p2pledger.api.connection import RequestFailed
+from p2pledger.api.queries import Questions, Viewed
+from p2pledger.ledger.market.features.instruments import views as instrument_views
+from p2pledger.ledger.market.overview import views
+from p2pledger.ledger.market.reading import budget
+from p2pledger.primitives.responses.views import BreakLine, unpack
+from tests.ledger.market.market_world import BOND, CASH, SHARE, account
+from tests.ledger.market.netting.house import NET, house
+from tests.ledger.market.trading import dvp, instruct
+
+
+class Local(Questions):
+    """Answers views from a world, as a node of this release or of an earlier one."""
+
+    def __init__(self, world, has_pages=True):
+        self.world, self.has_pages, self.names = world, has_pages, []
+
+    async def view(self, kind, name, *arguments):
+        self.names.append(name)
+        try:
+            known = name if self.has_pages else name.replace("_page", "_unknown")
+            data = views.view(self.world.version, self.world.place, b"", known, arguments)
+        except views.NoView as refusal:
+            raise RequestFailed(refusal.sentence, code=refusal.code) from None
+        return Viewed(self.world.height, b"", unpack(kind, data))
+
+
+@pytest.mark.parametrize("name", ["tasks", "positions"])
+async def test_a_list_that_is_too_large_for_one_reply_comes_in_pages(name, monkeypatch):
+    world = house(bob={BOND: 1, CASH: 1, SHARE: 1})
+    world.do([instruct("alice", dvp(), "bob", calendar=NET) for _ in range(3)], "alice")
+    client = Local(world)
+    whole = await getattr(client, name)(account("bob"))
+    assert (client.names, len(whole.statement.lines)) == ([name], 3)
+    monkeypatch.setattr(views, "MAX_RESPONSE_BYTES", len(views.pack(whole.statement)) - 1)
+    monkeypatch.setattr(budget, "_PAGE_BYTES", 1)
+    assert await getattr(client, name)(account("bob")) == whole
+    assert client.names == [name, name, *[f"{name}_page"] * 3]
+
+
+@pytest.mark.parametrize(("has_pages", "count"), [(True, 2_100), (False, 1_000)])
+async def test_a_list_that_was_cut_is_whole_unless_the_node_is_old(has_pages, count, monkeypatch):
+    lines = tuple(BreakLine(BOND, 0, day, day, 1, 2, bytes(32), 0, False) for day in range(2_100, 0, -1))
+    monkeypatch.setattr(instrument_views, "breaks_of", lambda read, asset: lines)
+    assert (await Local(house(), has_pages).breaks(with_closed=True)).statement.lines == lines[:count]
