@@ -175,7 +175,7 @@ _NO_HOLDING: Final = Holding()
 class Books:
     """Typed rows over a ``Readable``. Missing holdings and locks are rows of zeros, and rows of zeros are not kept."""
 
-    __slots__ = ("_journal", "_seen", "_state", "told")
+    __slots__ = ("_journal", "_seen", "_state", "is_deferred", "told")
 
     def __init__(self, state: Readable) -> None:
         self._state = state
@@ -183,6 +183,8 @@ class Books:
         self._seen: dict[type[Row], dict[bytes, Any]] = {}
         self.told: list[object] = []
         """What rules have to say beside the rows that they write, for ``report.py``. No part of the state."""
+        self.is_deferred = False
+        """Whether the transaction has to wait for a later block, even if its rule has caught that refusal."""
 
     def read(self, table: Table, key: bytes) -> bytes | None:
         """The row as this transaction left it, else as it found it."""

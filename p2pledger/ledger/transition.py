@@ -387,8 +387,8 @@ def _execute_one(
                 budget.left = budget_left
             return _execute_one(state, signed, replace(place, is_rerun=True), budget, faults)
         reason, at, rule = faults.contain(error, signed, place)
-    if reason is Reason.BLOCK_FULL:
-        return refused(reason, at)
+    if reason is Reason.BLOCK_FULL or books.is_deferred:
+        return refused(Reason.BLOCK_FULL, at)
     if reason is not Reason.OK:
         books = Books(state)
         if fee:

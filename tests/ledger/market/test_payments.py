@@ -2,6 +2,7 @@
 
 import pytest
 
+from p2pledger.ledger.market.features.instruments import holder_rules
 from p2pledger.ledger.market.features.payments.rules import (
     DAY_MS,
     Payment,
@@ -14,6 +15,7 @@ from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueItem, next_due_ms
 from p2pledger.ledger.tables import Asset, Table
 from p2pledger.primitives.chain.transactions import Define, Issue, Redeem, Transfer
+from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import (
     AuthoriseMoney,
     CancelPayment,
@@ -335,6 +337,25 @@ def test_a_long_queue_is_no_long_agenda(short: World) -> None:
     assert planned() == [payments[1].id]
     assert short.wait_until(short.now_ms + 60_000).due.cost == 1
     assert planned() == [payments[1].id]
+
+
+def test_a_payment_is_not_returned_because_holders_are_being_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(holder_rules, "HOLDING_PAGE", 1)
+    world = with_money(founded(due_per_block=1))
+    world.do([pay("alice", payee, 1, 9 + number) for number, payee in enumerate(("bob", "carol", "dave"))], "alice")
+    world.do(Transfer(ICBC, account("auditor"), BASE_CASH, 99_000), "icbc")
+    waiting = pay("alice", "dave", 5_000, 1)
+    world.do(waiting, "alice")
+    other = pay("bob", "dave", 100, 2, until=world.now_ms + 100)
+    world.do(other, "bob", at_ms=world.now_ms + 1)
+    world.do(Transfer(account("auditor"), ICBC, BASE_CASH, 9_000), "auditor", at_ms=world.now_ms + 1)
+    world.do(SetHolderRules(account("cmbc"), OTHER_CASH, most_holders=99), "cmbc", at_ms=world.now_ms + 1)
+    [receipt] = world.block(world.signed(ReleasePayment(ICBC, other.id), "icbc"), at_ms=world.now_ms + 200)
+    assert (receipt.reason, payment_of(world, waiting).status) == (Reason.BLOCK_FULL, PaymentStatus.WAITING)
+    world.wait_until(world.now_ms + 60_000)
+    while payment_of(world, waiting).status is PaymentStatus.WAITING:
+        world.block()
+    assert payment_of(world, waiting).status is PaymentStatus.SETTLED
 
 
 def test_a_long_queue_is_made_in_parts(short: World) -> None:

@@ -206,6 +206,7 @@ def until_counted(books: Books, asset: bytes) -> Refused:
     """Return the refusal of what must wait for a count. A transaction that began the count would wait for ever."""
     if (Counting.table, Counting.key(asset)) in books.written():
         return Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, "needs a separate transaction"))
+    books.is_deferred = True
     return Refused(Reason.BLOCK_FULL, rule=rule_name(asset, "holders are being counted"))
 
 
