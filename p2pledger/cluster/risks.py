@@ -6,7 +6,7 @@ that, and go on only with the user's confirmation.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -30,14 +30,23 @@ CALL_POLLS: Final = 20
 _POLL_S: Final = 0.5
 
 
-async def change_risks(remote: Remote, client: Client, changes: Sequence[to.Change], names: Names) -> list[str]:
-    """Return a sentence for each risk of making these changes now."""
+async def change_risks(
+    remote: Remote,
+    client: Client,
+    changes: Sequence[to.Change],
+    names: Names,
+    warn: Callable[[str], None] | None = None,
+) -> list[str]:
+    """Return a sentence for each risk of making these changes now.
+
+    Before a decision a new node can still be started. The caller then passes ``warn``, which gets that risk instead.
+    """
     risks = []
     if any(isinstance(change, to.SeatValidator | to.UnseatValidator | to.ExpelMember) for change in changes):
         _, _, sets, _ = await sets_of(client, remote.consortium.genesis)
         before = sets[-1][1].members
         if set(after := seats_after(before, changes)) != set(before):
-            risks += await seat_risks(remote, client, after)
+            risks += await seat_risks(remote, client, after, warn)
     if to.SetParameter("voted_powers", 1) in changes:
         risks += await _suspensions(client, changes, names)
     return risks
@@ -56,14 +65,16 @@ def seats_after(seats: Sequence[Validator], changes: Sequence[to.Change]) -> lis
     return seats
 
 
-async def seat_risks(remote: Remote, client: Client, seats: Sequence[Validator]) -> list[str]:
+async def seat_risks(
+    remote: Remote, client: Client, seats: Sequence[Validator], warn: Callable[[str], None] | None = None
+) -> list[str]:
     """Return a sentence if the nodes that run now would be no quorum of these seats, or of them after the proposals
     that are accepted already."""
     if remote.consortium.genesis.engine != "simplex":
         return []
-    risks = await _missing_quorum(remote, client, seats)
+    risks = await _missing_quorum(remote, client, seats, warn)
     if not risks and set(later := seats_after(seats, await _accepted_changes(client))) != set(seats):
-        risks = [f"with the accepted proposals {risk}" for risk in await _missing_quorum(remote, client, later)]
+        risks = [f"with the accepted proposals {risk}" for risk in await _missing_quorum(remote, client, later, warn)]
     return risks
 
 
@@ -82,7 +93,9 @@ async def _accepted_changes(client: Client) -> list[to.Change]:
     return changes
 
 
-async def _missing_quorum(remote: Remote, client: Client, seats: Sequence[Validator]) -> list[str]:
+async def _missing_quorum(
+    remote: Remote, client: Client, seats: Sequence[Validator], warn: Callable[[str], None] | None
+) -> list[str]:
     if not seats:
         return []  # The ledger refuses it.
     _, _, sets, _ = await sets_of(client, remote.consortium.genesis)
@@ -97,7 +110,8 @@ async def _missing_quorum(remote: Remote, client: Client, seats: Sequence[Valida
         return total - sum(seat.weight for seat in absent)
 
     async def look_for(seat: Validator) -> None:
-        if await (_answers(remote, present[seat.key]) if seat.key in present else _has_called(client, seat.key)):
+        polls = 1 if warn else CALL_POLLS
+        if await (_answers(remote, present[seat.key]) if seat.key in present else _has_called(client, seat.key, polls)):
             absent.discard(seat)
         if weight_up() >= quorum_of(total):
             nursery.cancel_scope.cancel()
@@ -113,7 +127,11 @@ async def _missing_quorum(remote: Remote, client: Client, seats: Sequence[Valida
         for seat in sorted(absent, key=lambda seat: seat.name)
     ]
     weights = f"the quorum would be {quorum_of(total)} of {total}, and the validators that run would have {weight_up()}"
-    return [f"the ledger would halt: {weights} ({', '.join(reasons)})"]
+    risk = f"the ledger would halt: {weights} ({', '.join(reasons)})"
+    if warn and total - sum(seat.weight for seat in absent if seat.key in present) >= quorum_of(total):
+        warn(risk)
+        return []
+    return [risk]
 
 
 async def _answers(remote: Remote, name: str) -> bool:
@@ -125,15 +143,15 @@ async def _answers(remote: Remote, name: str) -> bool:
     return False
 
 
-async def _has_called(client: Client, key: bytes) -> bool:
+async def _has_called(client: Client, key: bytes, polls: int) -> bool:
     """A node without a seat has no known address, but it calls the validators while it waits."""
-    for _ in range(CALL_POLLS):
+    for poll in range(polls):
+        await trio.sleep(_POLL_S if poll else 0)
         try:
             if await client.query("has_called", key) == (1,):
                 return True
         except RequestFailed:  # A node of an earlier version cannot tell.
             return True
-        await trio.sleep(_POLL_S)
     return False
 
 

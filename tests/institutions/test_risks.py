@@ -48,7 +48,6 @@ def test_a_change_of_seats_asks_while_a_needed_validator_is_down(market: Market,
     for asked, reason in (
         (proposed(leaving), "D does not answer"),
         (proposed('do = "expel_member"\nmember = "C"'), "D does not answer"),
-        (proposed(f'do = "seat_validator"\nname = "E"\nkey = "{"8a" * 32}"'), "no node with the new key of E"),
         (market.tried("A", "validators", "propose", market.home / "v.json", "--weight", "D=2"), "D does not answer"),
     ):
         assert (asked.code, "would halt" in asked.talk, reason in asked.talk) == (2, True, True), asked.talk
@@ -56,5 +55,10 @@ def test_a_change_of_seats_asks_while_a_needed_validator_is_down(market: Market,
     for cast, by in enumerate("ABC"):  # noqa: B007
         assert voted(by, "yes").code == (2 if by == "C" else 0), "only the deciding vote asks"
     assert voted("C", "no").code == 0
+    change = market.home / "e.json"
+    assert "warning" in market.tried("A", "validators", "propose", change, "--add", f"E={'8a' * 32}").talk
+    market.at("A", "validators", "approve", change, "A")
+    asked = market.tried("A", "validators", "submit", change)
+    assert (asked.code, "no node with the new key of E" in asked.talk) == (2, True), asked.talk
     harmless = proposed('do = "unseat_validator"\nname = "D"')
     assert (harmless.code, "warning" in harmless.talk) == (0, False)

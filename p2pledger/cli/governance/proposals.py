@@ -12,7 +12,7 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, listing, say
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import SimulateOption, TimeoutOption, finish
 from p2pledger.cli.shared.views import emit_statement, plain_of, read_view
 
@@ -333,7 +333,8 @@ async def _confirm_risks(
         options = _carried((await client.proposal(identifier=operation.proposal)).statement, operation)
     risks: list[str] = []
     for option in options:
-        risks += await change_risks(remote, client, [decode_change(data) for data in option.changes], names)
+        changes = [decode_change(data) for data in option.changes]
+        risks += await change_risks(remote, client, changes, names, warn if isinstance(operation, Propose) else None)
     confirm(risks, is_accepted=is_accepted)
 
 

@@ -16,7 +16,7 @@ from p2pledger._moved import moved_names
 from p2pledger.cli.governance.node_keys import tell_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, say, table
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ def propose(
     _, epoch, sets, _ = trio.run(validator_sets, remote, node)
     seats = changed(sets[-1][1].members, add or [], remove or [], weight or [])
     proposal = Proposal(genesis.network_id, epoch + EPOCHS_AHEAD, seats)
-    _confirm_risks(proposal, remote, node, is_accepted=accept_risk)
+    _confirm_risks(proposal, remote, node, is_accepted=accept_risk, is_early=True)
     proposal.save(file, fresh=True)
     _show(proposal, file, remote, as_json)
 
@@ -178,14 +178,14 @@ def submit(
         tell_time_lock(remote, node, approval_message(proposal.network_id, proposal.epoch, proposal.seats))
 
 
-def _confirm_risks(proposal: Proposal, remote: Remote, node: str, *, is_accepted: bool) -> None:
+def _confirm_risks(proposal: Proposal, remote: Remote, node: str, *, is_accepted: bool, is_early: bool = False) -> None:
     import trio
 
     from p2pledger.cluster.risks import seat_risks
 
     async def ask() -> list[str]:
         async with remote.connect(node=node) as client:
-            return await seat_risks(remote, client, proposal.seats)
+            return await seat_risks(remote, client, proposal.seats, warn if is_early else None)
 
     confirm(trio.run(ask), is_accepted=is_accepted)
 

@@ -23,4 +23,10 @@ def confirm(risks: Sequence[str], *, is_accepted: bool) -> None:
         hint = "Nothing was done. Remove the cause, or pass --accept-risk"
         raise InvalidInput(visible("; ".join(risks)), hint=hint, code="risk_not_accepted")
     for risk in risks:
-        say(f"warning: {visible(risk)}")
+        warn(risk)
+
+
+def warn(risk: str) -> None:
+    from p2pledger.primitives.text.display import visible
+
+    say(f"warning: {visible(risk)}")
