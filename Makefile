@@ -13,6 +13,7 @@
 #   make model   every state of a small model of Simplex: some three minutes of one core
 #   make tsan    the core's tests of threads under the thread sanitizer, where it runs
 #   make aarch64  the core for aarch64: built by a cross compiler, tested under qemu; Debian only
+#   make lowest  a smoke test of the command line and the web server at the lowest declared versions
 #   make clean   removes what was built here, with the environment
 #
 # PYTHON=/path/to/python chooses the interpreter. P2PLEDGER_REQUIRE_CORE=0 lets the environment be made where there
@@ -57,7 +58,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full lint bench forms sanitize sanitized-core walk model tsan aarch64 clean environment again
+.PHONY: help demo test test-slow test-all test-full lint bench forms sanitize sanitized-core walk model tsan aarch64 lowest clean environment again
 again:
 
 help:
@@ -130,6 +131,9 @@ tsan: $(TOOLS_STAMP)
 
 aarch64: $(TOOLS_STAMP)
 	@bash tests/core/aarch64.sh $(FUZZ_SECONDS)
+
+lowest: $(INSTALL_STAMP)
+	@$(BIN)/python tests/lowest.py build/lowest
 
 clean:
 	rm -rf $(VENV) build dist *.egg-info p2pledger/_core.c p2pledger/_core.*.so

@@ -26,6 +26,8 @@ __all__ = ["address_in", "explorer_beside", "folder_of", "is_installed", "listen
 _ADDRESS_FILE: Final = "explorer.address"
 _LOG_FILE: Final = "explorer.log"
 _PAUSE_S: Final = 1.0
+_BACKLOG: Final = 1_024
+"""Beyond it the kernel ignores a connection, and its client retries only after seconds."""
 
 
 def is_installed() -> bool:
@@ -59,7 +61,7 @@ def listening_on(host: str, port: int) -> socket.socket:
     """InvalidInput ``no_port`` where the address cannot be had."""
     try:
         family = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][0]
-        return socket.create_server((host, port), family=family)
+        return socket.create_server((host, port), family=family, backlog=_BACKLOG)
     except OSError as error:
         hint = "Choose another port; 0 takes a free one"
         why = error.strerror or str(error)
