@@ -295,7 +295,7 @@ class _Connection:
             with suppress(P2PLedgerError):
                 self._parse_body()
             status, headers = message["status"], [*message["headers"], (b"date", formatdate(usegmt=True).encode())]
-            is_whole = self._http.their_state in (h11.DONE, h11.MIGHT_SWITCH_PROTOCOL)
+            is_whole = self._http.their_state not in (h11.SEND_BODY, h11.ERROR)
             if not is_whole or self._is_refused or self._server.is_stopping:
                 headers.append((b"connection", b"close"))  # The rest of a body is never waited for.
             response = h11.Response(status_code=status, headers=headers, reason=responses.get(status, ""))
