@@ -125,4 +125,9 @@ async def record_named(client: Questions, names: Names, name: str | bytes, *, by
         and lines[-1].id in (lines[0].id, (await client.instruction(lines[0].id)).statement.pair)
     ):
         return lines[0].id
-    return await instruction_named(client, names, name, by=by)
+    try:
+        return await instruction_named(client, names, name, by=by)
+    except InvalidInput as error:
+        if re.fullmatch(r"[0-9a-fA-F]{4,63}", name):
+            error.hint = f"{error.hint}. Any other record needs all digits of its identifier"
+        raise

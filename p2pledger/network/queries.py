@@ -564,7 +564,9 @@ def _sums(rows: Iterable[tuple[bytes, int, int]]) -> dict[bytes, tuple[int, int]
 def _index(node: Node, fields: Fields, reader: Reader) -> IndexAnswer:
     """Where to ask about the past."""
     if node.index_port is None:
-        raise _NoAnswer("no_index", "this node keeps no index of the past: start one of the nodes with --index")
+        raise _NoAnswer(
+            "no_index", "this node keeps no index of the past: ask a node that has one, or start one with --index"
+        )
     if not node.index_port:
         raise _NoAnswer("index_starting", "the index of this node is starting: ask again")
     return IndexAnswer(node.index_port)

@@ -100,6 +100,20 @@ def test_the_same_call_gives_the_same_answer(market: Retired) -> None:
     assert "Finished instructions retire after 1 business day" in market.run("instruction", "list").talk
 
 
+def test_a_command_says_that_a_record_has_retired(market: Retired) -> None:
+    last = market.ask("instruction", market.trade).height
+    show = ("instruction", "show", market.trade.hex(), "--as", "broker-1")
+    assert f"This record has retired. The index shows it as it was at height {last}," in market.run(*show).talk
+    assert "has retired" not in market.run(*show, "--at", last).talk
+
+
+def test_proof_record_names_parties_and_units(market: Retired) -> None:
+    done = market.run("proof", "record", "T-1", "--as", "broker-1")
+    assert f"giver broker-2, taker broker-1, asset {CASH}, amount 30000" in done.data
+    assert "Amounts are in smallest units" in done.talk
+    assert "needs all digits" in market.run("proof", "record", market.escrow.hex()[:8], "--as", "broker-3").talk
+
+
 def test_what_never_entered_is_unknown(market: Retired) -> None:
     with pytest.raises(RequestFailed) as refused:
         market.ask("instruction", b"\7" * 32)

@@ -102,13 +102,15 @@ def record(
         data = await fetch_record_proof(client, await record_named(client, names, what, by=maker))
         return data, check_record(data, client.genesis.hash)
 
-    (data, found), _ = read_view(directory, node, ask, reader)
+    (data, found), names = read_view(directory, node, ask, reader)
     if out is not None:
         out.write_bytes(data)
-    _tell_record("p2pledger.proof.record/1", found, {"file": out and str(out)}, as_json)
+    _tell_record("p2pledger.proof.record/1", found, {"file": out and str(out)}, as_json, names)
 
 
-def _tell_record(schema: str, found: ProvedRecord, about: dict[str, Any], as_json: bool) -> None:
+def _tell_record(
+    schema: str, found: ProvedRecord, about: dict[str, Any], as_json: bool, names: Names | None = None
+) -> None:
     from dataclasses import asdict
 
     from p2pledger.primitives.text.display import visible
@@ -119,11 +121,13 @@ def _tell_record(schema: str, found: ProvedRecord, about: dict[str, Any], as_jso
         signed = {"signers": list(finality.signers), "genesis_hash": finality.genesis_hash.hex()}
         emit(schema, {**about, "rows": [asdict(line) for line in lines], **signed})
         return
+    parties = {account.hex(): name for name, account in names.accounts.items()} if names else {}
     for line in lines:
         print(visible(f"{line.record} {line.of}, retired at height {line.height}"))
-        print(visible("  " + ", ".join(f"{each.name} {each.value}" for each in line.fields)))
+        print(visible("  " + ", ".join(f"{each.name} {parties.get(each.value, each.value)}" for each in line.fields)))
     print(visible(f"signed by {', '.join(finality.signers)}"))
     print(f"genesis {finality.genesis_hash.hex()}")
+    say("Amounts are in smallest units: 10050 is 100.50 of a money with two decimals.")
 
 
 @app.command("verify")

@@ -105,10 +105,13 @@ def read_view(
 ) -> tuple[_T, Names]:
     """The answer of a node, or of its index ``at`` a height, time or day, and the names of whom it is about.
 
-    ``lists`` names the records that the answer lists, if finished ones retire. The user is then told so.
+    ``lists`` names the records that the answer lists, if finished ones retire. The user is then told so, and also if
+    the answer is about a retired record.
     """
     import trio
 
+    from p2pledger.api.index import Earlier
+    from p2pledger.api.queries import Viewed
     from p2pledger.api.retired import retirement_of
     from p2pledger.cluster.remote import Remote
 
@@ -119,6 +122,16 @@ def read_view(
             names = await known_names(client, remote)
             async with asked_at(client, at, asset) as asked:
                 answer = await ask(asked, names)
+                # Only an index gives a time, and it goes back from the requested state only for a retired record.
+                if (
+                    isinstance(answer, Viewed)
+                    and answer.time_ms
+                    and not (isinstance(asked, Earlier) and answer.height == asked.of.height)
+                ):
+                    say(
+                        f"This record has retired. The index shows it as it was at height {answer.height}, "
+                        f"{time_text(answer.time_ms)}."
+                    )
                 if lists and (last := await retirement_of(asked)).height:
                     say(
                         f"Finished {lists} retire after {counted(last.days, 'business day')}, and are then not listed. "
