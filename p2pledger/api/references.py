@@ -66,7 +66,7 @@ async def instruction_named(
         raise InvalidInput(
             f"there is no instruction {text or repr(text)}",
             why="none has this reference, or an identifier that begins so"
-            + ("" if retired is not None else ". It may have retired: only a node with an index can say"),
+            + ("" if retired is not None else ". It may have retired: only a node with an index of that time can say"),
             hint=f"{near} 'p2pledger instruction list' shows references and identifiers".lstrip(),
             code="unknown_instruction",
         )

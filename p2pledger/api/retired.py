@@ -107,14 +107,18 @@ async def settled_at(client: Questions, answer: Viewed[Settled], skip: int) -> V
 
 
 async def retired_instructions(client: Questions, text: str, party: bytes, by: bytes) -> list[InstructionLine] | None:
-    """Return the retired instructions with this reference or these first digits; None if no index can be asked."""
+    """Return the retired instructions with this reference or these first digits.
+
+    Returns None if no index can be asked, or if a pruned one finds none.
+    """
     if not (height := (await retirement_of(client)).height):
         return []
     try:
         async with nullcontext(client) if isinstance(client, Earlier) else history_of(client, height) as past:
-            return list((await past.view(InstructionList, "retired_instructions", text, party, by)).statement.lines)
+            lines = list((await past.view(InstructionList, "retired_instructions", text, party, by)).statement.lines)
+            return None if not lines and (await past.moment(0)).height else lines
     except RequestFailed as error:
-        if error.code not in NO_ANSWER:
+        if error.code not in (*NO_ANSWER, "pruned"):
             raise
         return None
 

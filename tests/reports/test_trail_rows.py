@@ -16,3 +16,15 @@ def test_rates_are_shown_in_per_cent():
     assert shown["rate"] == "36.5%"
     assert "haircut 0%" in shown["terms"]
     assert "price_tolerance 5%" in shown["terms"]
+
+
+def test_the_cash_of_a_retired_repo_is_in_units_of_its_money():
+    empty, world = founded().books, repo_market()
+    key = RepoRow.key(repos.started(world))
+    row = world.books.row(RepoRow, key)
+    decimals = world.books.asset(row.money).decimals
+    shown = {
+        each.field: each.after for each in change_of(Table.REPOS, key, empty, world.books, scales_repos=True).fields
+    }
+    assert decimals
+    assert shown["cash"] == f"{row.cash / 10**decimals:.{decimals}f}"

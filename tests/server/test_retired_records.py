@@ -118,6 +118,7 @@ def test_what_never_entered_is_unknown(market: Retired) -> None:
     with pytest.raises(RequestFailed) as refused:
         market.ask("instruction", b"\7" * 32)
     assert (refused.value.code, "retired" in str(refused.value)) == ("unknown_instruction", False)
+    assert "retired" not in market.run("instruction", "show", "NEVER", "--as", "broker-1").talk
 
 
 def test_a_node_without_an_index_says_where_to_ask(market: Retired) -> None:
@@ -264,3 +265,4 @@ def test_the_index_outlives_the_blocks_until_it_is_pruned_itself(market: Retired
             height = ledger.transfer("broker-8", "broker-7", CASH, 1).height
             list(ledger.events("broker-8", after=height - 1, until=height))
             assert past.index.base >= first - 1
+        assert "It may have retired" in market.run("instruction", "show", "T-1", "--as", "broker-1").talk

@@ -28,6 +28,8 @@ _OTHER_KEY_PARTS: Final = {Table.BENEFICIARIES: (32, 16, 32), Table.CLAIMS: (32,
 _AMOUNTS: Final = frozenset(
     {"amount", "free", "locked", "issued", "redeemed", "quantity", "arrived", "departed", "issue_size"}
 )
+_REPO_AMOUNTS: Final = {"units": "asset", "cash": "money", "owed": "money"}
+"""The field that names the asset of each amount. Trails leave these unscaled: their proofs lack those assets' rows."""
 _RATES: Final = frozenset({"rate", "next_rate", "cash_rate", "haircut", "price_tolerance"})
 _INTERNAL: Final = frozenset({"legs_digest", "legs_there", "due_kind", "is_principal", "over"})
 _KINDS: Final[dict[tuple[Table, int | None], Any]] = {
@@ -78,7 +80,7 @@ def retired_lines(found: ProvedRecord, names: Readable | None = None) -> list[Re
         before.write(row.table, row.key, None)
         after.write(row.table, row.key, row.value)
         try:
-            change = change_of(row.table, row.key, before, after)
+            change = change_of(row.table, row.key, before, after, scales_repos=True)
         except (AssertionError, ValueError, TypeError):  # A row of an unknown network, or of a later version.
             change = Change(row.table.name.lower(), row.key.hex(), (FieldChange("bytes", "", row.value.hex()),))
         values = tuple(RetiredField(each.field, each.after) for each in change.fields)
@@ -95,7 +97,7 @@ def account_text(books: Books, account: bytes) -> str:
     return party.name if holder == account else f"{party.name}/{account.hex()[:8]}"
 
 
-def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
+def change_of(table: Table, key: bytes, before: Books, after: Books, *, scales_repos: bool = False) -> Change:
     """The fields in which a row differs between two states."""
     kind = _KINDS.get((table, key[0])) or _KINDS.get((table, None))
     if kind is None:
@@ -111,6 +113,8 @@ def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
         values = getattr(old, name, None), getattr(new, name, None)
         if values[0] != values[1] and any(each or isinstance(each, Enum) for each in values):
             beside = getattr(row, name.removesuffix("_amount"), b"") if name.endswith("_amount") else b""
+            if scales_repos and table is Table.REPOS and name in _REPO_AMOUNTS:
+                beside = getattr(row, _REPO_AMOUNTS[name], b"")
             texts = [_text(after, name, each, asset if name in _AMOUNTS else beside) for each in values]
             if any(texts):
                 changes.append(FieldChange(name.removesuffix("_ms"), *texts))
