@@ -1,5 +1,7 @@
 """A short year: what a node keeps must stop growing, by counts and not by times."""
 
+import gc
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -7,9 +9,12 @@ import pytest
 from p2pledger.bench.report import page
 from p2pledger.bench.results import Results
 from p2pledger.bench.year.books import OwnBooks
+from p2pledger.bench.year.business import Business, consortium_of
 from p2pledger.bench.year.plan import Plan
 from p2pledger.bench.year.run import measure_year
+from p2pledger.bench.year.validator import Validator
 from p2pledger.ledger.market.overview.views import VIEWS
+from p2pledger.ledger.rule import Refused
 from p2pledger.primitives.errors import InvalidInput
 from tests.bench.silent import Silent
 
@@ -85,3 +90,22 @@ def test_an_interrupted_run_keeps_its_days(tmp_path):
     results = Results.open(tmp_path)
     assert (results.status, [day["day"] for day in results.runs()]) == ("partial", [1, 2])
     assert "<polyline" in page(results)
+
+
+def test_a_failed_trade_leaves_no_cycle_that_holds_an_old_state(tmp_path):
+    plan = Plan(days=1, trades=10)
+    consortium = consortium_of(plan)
+    consortium.save(tmp_path)
+    business = Business(plan, consortium)
+    opening = [(business.time_ms(1, 1 + step), orders) for step, orders in enumerate(business.opening())]
+    gc.collect()
+    gc.disable()
+    try:
+        before = sum(issubclass(type(each), Refused) for each in gc.get_objects())
+        with closing(Validator(tmp_path / "nodes" / "CCDC")) as validator:
+            for time_ms, orders in (*opening, *business.rounds(1)):
+                validator.submit(business.sign(orders, validator.advance(time_ms)))
+            validator.advance(business.time_ms(1, 23))
+        assert sum(issubclass(type(each), Refused) for each in gc.get_objects()) == before
+    finally:
+        gc.enable()

@@ -408,7 +408,9 @@ def _attempt(books: Books, place: BlockContext, identifier: bytes, row: Instruct
         settle_instruction(books, place, identifier, row, 0)
     except Refused as refusal:
         books.back_to(mark)
-        return refusal
+        # Its tracebacks would form a cycle with the caller's frame, which keeps this block's whole state in memory.
+        refusal.__context__ = None
+        return refusal.with_traceback(None)
     return None
 
 
