@@ -59,7 +59,7 @@ class Chain:
         self._entries: dict[bytes, Entry] = {root.id: self.root}
         self._children: dict[bytes, list[Entry]] = {}
         self._changes = 0
-        self._ordered: tuple[Entry, int, set[bytes]] | None = None
+        self._ordered: tuple[bytes, int, set[bytes]] | None = None
         """What ``ordered`` said last, for which entry, and after how many changes of the tree."""
 
     def __len__(self) -> int:
@@ -98,11 +98,11 @@ class Chain:
 
     def ordered(self, entry: Entry) -> set[bytes]:
         """All batches that the entry or an ancestor above the root orders. Not to be changed by the caller."""
-        if self._ordered is None or self._ordered[0] is not entry or self._ordered[1] != self._changes:
+        if self._ordered is None or self._ordered[0] != entry.id or self._ordered[1] != self._changes:
             digests: set[bytes] = set()
             for ancestor in self.ancestry(entry):
                 digests |= ancestor.digests
-            self._ordered = (entry, self._changes, digests)
+            self._ordered = (entry.id, self._changes, digests)
         return self._ordered[2]
 
     def fork(self, old: Entry, new: Entry) -> tuple[list[Entry], list[Entry]]:

@@ -46,7 +46,8 @@ class Rules:
         self._out = out
         self._signed: ActivateRules | None = None
         """What the file of this node says."""
-        self._after: tuple[Entry, int] | None = None
+        self._after: tuple[bytes, int] | None = None
+        """By a block's identifier: its entry would keep a whole state in memory."""
         self._ahead: tuple[core.Version, tuple[int, int] | None] | None = None
         """For which state it was found which version comes next."""
         self._approved: tuple[int, bool] | None = None
@@ -63,13 +64,13 @@ class Rules:
 
     def after(self, parent: Entry, epoch: int | None = None) -> int:
         """The version of a block on an executed one. ``epoch``: of that block, where its height does not say it."""
-        if epoch is None and self._after is not None and self._after[0] is parent:
+        if epoch is None and self._after is not None and self._after[0] == parent.id:
             return self._after[1]
         assert parent.outcome is not None
         header, state = parent.block.header, parent.outcome.version
         version = rules_after(header, state, self._spec, epoch=epoch, signed=self._signed)
         if epoch is None:
-            self._after = parent, version
+            self._after = parent.id, version
         return version
 
     def fits(self, header: Header, parent: Entry, builders: Iterable[bytes], epoch: int | None = None) -> bool | None:
