@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar
 
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.server.children import module_command
 
 
 class _Closable(Protocol):
@@ -28,7 +29,7 @@ class Worker(Generic[_Object]):
 
     def __init__(self, kind: Callable[[Path], _Object], directory: Path) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-m", __name__], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
+            module_command(__name__), stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
         )
         self._is_busy = False
         try:
