@@ -83,6 +83,18 @@ def test_a_chain_settles_when_its_first_seller_is_funded_by_a_transfer():
     assert ({state(world, each).settlement for each in trades}, debtors(world)) == ({Settlement.SETTLED}, set())
 
 
+def test_units_that_arrive_before_an_extended_cut_off_are_in_time():
+    world = market()
+    [trade] = agreed(world, chain(CHAIN[:2], SHARE, 1_500))
+    run(world, at(TODAY, 15))
+    world.do(calendar(cut_off=18 * 60), "operator")
+    run(world, at(TODAY, 17))
+    world.do(Transfer(account("carol"), ALICE, SHARE, 500), "carol")
+    run(world, at(TODAY, 19))
+    assert (state(world, trade).settlement, debtors(world)) == (Settlement.SETTLED, set())
+    assert not [*world.books.rows(Waiting)]
+
+
 def test_more_holdings_than_a_block_samples_are_retried_before_the_cut_off():
     world = market()
     holders = [world.open("alice", f"fund {number}") for number in range(MAX_SAMPLED + 4)]

@@ -7,7 +7,13 @@ from itertools import islice
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.markets import MarketRow, market_of, member_of
-from p2pledger.ledger.market.features.settlement.fails.waiting import MAX_SAMPLED, Waiting, holding_id, queue_heads
+from p2pledger.ledger.market.features.settlement.fails.waiting import (
+    MAX_SAMPLED,
+    Waiting,
+    holding_id,
+    keep_waiting,
+    queue_heads,
+)
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, put_instruction, with_due
 from p2pledger.ledger.market.features.settlement.settling import settle_instruction
 from p2pledger.ledger.market.holdings.backlog import backlog_of
@@ -29,7 +35,10 @@ def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
         if is_outdated or waiting.is_funded(books, place):
             books.put(Waiting, key, None)
             schedule(books, at.as_of_ms, DueKind.RETRY_FUNDED, reference)
-            return cost if is_outdated else cost + _retry(books, at, waiting.instruction)
+            if not is_outdated:
+                return cost + _retry(books, at, waiting.instruction)
+            keep_waiting(books, place, waiting)
+            return cost
     return max(1, len(heads))
 
 

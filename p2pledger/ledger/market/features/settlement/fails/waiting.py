@@ -7,7 +7,7 @@ checks one holding. It is scheduled
 * by a retry, for the holdings that the retry may credit, so that a chain settles link by link;
 * at the end of a block, for the funded ones among a bounded sample of the listed holdings;
 * a minute before the cut-off, for holdings that the samples missed;
-* at the cut-off, for receipts that waited in a backlog, and after it, to delete the rows.
+* at the cut-off, for receipts that waited in a backlog, and after it, to delete the rows or follow a later cut-off.
 
 No movement of units reads these rows, so the bulk path is unaffected.
 """
@@ -25,13 +25,14 @@ from p2pledger.ledger.market.conditions.debts import unreserved
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces, require_consent, trade_of
 from p2pledger.ledger.market.features.settlement.fails.settings import fail_rules_of, open_day
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.names import object_id
 
@@ -83,13 +84,24 @@ def wait_for_units(books: Books, place: BlockContext, identifier: bytes, row: In
         needed = min(needed, 2 * free + 1)  # Doubling bounds the retries that end below a minimum quantity.
     # A retry needs new units, so retries cannot loop.
     if (needed := max(needed, free + 1)) <= U64_MAX:
-        _add(books, place, identifier, legs[short_leg], needed, until_ms)
+        _add(books, place, Waiting(identifier, asset, giver, needed, until_ms))
 
 
 def retry_released(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Have a failing instruction retried in the next block, because a hold on it was released."""
     if (until_ms := _waits_until_ms(books, place, row)) is not None:
-        _add(books, place, identifier, legs_of(books, identifier)[0], 0, until_ms)
+        leg = legs_of(books, identifier)[0]
+        _add(books, place, Waiting(identifier, leg.asset, leg.giver, 0, until_ms))
+
+
+def keep_waiting(books: Books, place: BlockContext, waiting: Waiting) -> None:
+    """List an outdated entry again if a calendar change has moved its day's cut-off to a later time."""
+    row = books.row(InstructionRow, waiting.instruction)
+    until_ms = _waits_until_ms(books, place, row) if row is not None and row.is_open else None
+    if row is not None and until_ms is not None and until_ms > waiting.until_ms:
+        calendar = require_calendar(books, row.calendar)
+        if calendar.day_of(until_ms) == calendar.day_of(waiting.until_ms):
+            _add(books, place, replace(waiting, until_ms=until_ms))
 
 
 def _waits_until_ms(books: Books, place: BlockContext, row: InstructionRow) -> int | None:
@@ -109,10 +121,10 @@ def _allows_parts(books: Books, identifier: bytes, row: InstructionRow) -> bool:
     return (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts < _MAX_PARTS
 
 
-def _add(books: Books, place: BlockContext, identifier: bytes, leg: LegRow, needed: int, until_ms: int) -> None:
-    holding, until_ms = holding_id(leg.asset, leg.giver), min(until_ms, U64_MAX - 1)
-    key = Waiting.key(holding, until_ms.to_bytes(8, "big"), needed.to_bytes(8, "big"), identifier)
-    books.put(Waiting, key, Waiting(identifier, leg.asset, leg.giver, needed, until_ms))
+def _add(books: Books, place: BlockContext, waiting: Waiting) -> None:
+    holding, until_ms = holding_id(waiting.asset, waiting.account), min(waiting.until_ms, U64_MAX - 1)
+    key = Waiting.key(holding, until_ms.to_bytes(8, "big"), waiting.needed.to_bytes(8, "big"), waiting.instruction)
+    books.put(Waiting, key, replace(waiting, until_ms=until_ms))
     for time_ms in (place.time_ms, max(place.time_ms, until_ms - _LAST_CHECK_MS), until_ms, until_ms + 1):
         schedule(books, time_ms, DueKind.RETRY_FUNDED, holding)
 
