@@ -60,7 +60,7 @@ async def instruction_named(
     for is_meant in (rather, _is_open):
         lines = list(filter(is_meant, lines)) or lines
     if len(lines) == 1:
-        return lines[0].id
+        return await _retired_id(client, lines[0]) if retired else lines[0].id
     if not lines:
         near = await _nearest(client, text, party, by)
         raise InvalidInput(
@@ -77,6 +77,26 @@ async def instruction_named(
         hint="Give the first digits of its identifier, or name who made it where there is --by",
         code="unknown_instruction",
     )
+
+
+async def _retired_id(client: Questions, line: InstructionLine) -> bytes:
+    """Return the identifier of a retired instruction, unless it names a later one by now."""
+    from p2pledger.api.connection import RequestFailed
+    from p2pledger.primitives.text.dates import day_text
+
+    try:
+        newest = (await client.instruction(line.id)).statement.line
+    except RequestFailed as refusal:
+        if refusal.code != "not_entitled":
+            raise
+        newest = None
+    if newest is None or (newest.reference, newest.settle_day) != (line.reference, line.settle_day):
+        raise InvalidInput(
+            f"instruction {line.reference} has retired, and a later one has its identifier",
+            hint=f"Read the ledger as it was then: --at {day_text(line.settle_day)}",
+            code="identifier_used",
+        )
+    return line.id
 
 
 async def _nearest(client: Questions, text: str, party: bytes, by: bytes) -> str:
@@ -124,7 +144,7 @@ async def record_named(client: Questions, names: Names, name: str | bytes, *, by
         and len(lines) <= 2
         and lines[-1].id in (lines[0].id, (await client.instruction(lines[0].id)).statement.pair)
     ):
-        return lines[0].id
+        return await _retired_id(client, lines[0])
     try:
         return await instruction_named(client, names, name, by=by)
     except InvalidInput as error:

@@ -111,3 +111,8 @@ def test_an_identifier_that_is_used_again_after_the_window_shows_nothing_of_the_
     assert max(heights(days, bobs.id.hex(), "csdc")) <= between
     assert quantities(proved(days, first.id, "carol")) == {22}
     assert quantities(proved(days, bobs.id, "bob")) == {11}
+    with closing(Past.beside(days.directory)) as past:
+        reader = past.reader(key("csdc").public_key)
+        for sale in first, second:
+            lines = past.retired_instructions(sale.reference, past.index.height, reader, by=sale.by)
+            assert [(line.id, line.settle_day) for line in lines] == [(sale.id, sale.settle_day)]

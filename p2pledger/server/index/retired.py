@@ -96,26 +96,34 @@ def record_named(index: IndexReader, identifier: bytes, height: int) -> tuple[ma
 def instructions_named(index: IndexReader, text: str, height: int) -> Iterator[tuple[bytes, int]]:
     """Yield the instructions with this reference or these first hexadecimal digits, the newest references first.
 
-    Each comes with the last height, up to ``height``, whose state has all of it.
+    Each comes with the last height, up to ``height``, whose state has all of it. If an identifier was used again
+    after the duplicate window, a reference finds the newest instruction that had it, and digits find the newest of all.
     """
     seen: set[bytes] = set()
-    for key in _candidates(index, text, height):
+    for key, trade_day in _candidates(index, text, height):
         if key not in seen:
             seen.add(key)
-            if index.row(Table.INSTRUCTIONS, key, height) is not None:
-                yield key, height
-            elif heights := retirement_of(index, (Table.INSTRUCTIONS, key), height):
-                yield key, heights[0] - 1
+            at = height
+            while True:
+                row = index.row(Table.INSTRUCTIONS, key, at)
+                if row is not None and trade_day in (None, InstructionRow.decode(row).trade_day):
+                    yield key, at
+                    break
+                if not (heights := retirement_of(index, (Table.INSTRUCTIONS, key), at)):
+                    break
+                at = heights[0] - 1
 
 
-def _candidates(index: IndexReader, text: str, height: int) -> Iterator[bytes]:
+def _candidates(index: IndexReader, text: str, height: int) -> Iterator[tuple[bytes, int | None]]:
+    """Yield identifiers, with the trade date of those found by their reference."""
+
     def around(prefix: bytes, at: int) -> list[tuple[bytes, bytes]]:
         return index.rows(Table.INSTRUCTIONS, at, prefix) + index.rows(Table.INSTRUCTIONS, at - 1, prefix)
 
     for _, at, number in reversed(index.marks(marks.reference_mark(text))):
         for key, row in around(number.to_bytes(3, "big"), at) if at <= height else ():
-            if InstructionRow.decode(row).reference == text:
-                yield key
+            if (found := InstructionRow.decode(row)).reference == text:
+                yield key, found.trade_day
     if re.fullmatch("[0-9a-fA-F]{4,64}", text):
         digits = text.lower()
         found = index.marks(bytes.fromhex(digits[: min(16, len(digits) // 2 * 2)]))
@@ -123,4 +131,4 @@ def _candidates(index: IndexReader, text: str, height: int) -> Iterator[bytes]:
             if mark.hex().startswith(digits[:16]):
                 # Some marks are those of blocks after the retirement.
                 rows = next(filter(None, (around(mark, at) for _, at, _ in places if at <= height)), [])
-                yield from (key for key, _ in rows if key.hex().startswith(digits))
+                yield from ((key, None) for key, _ in rows if key.hex().startswith(digits))
