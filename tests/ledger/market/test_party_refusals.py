@@ -202,7 +202,7 @@ ELSEWHERE = {
     # Only a permission refuses these, or what 20,000 holdings make expensive: test_permissions.py, test_holders.py.
     ("allocate", "not_permitted"), ("revoke_claim", "not_permitted"), ("set_holder_rules", "holder_limit"),
     # Whoever may drop it, and has not set it, is an operator or the depository of its register: test_permissions.py.
-    ("drop_permission", "already_registered"), ("set_holder_rules", "block_full"),
+    ("drop_permission", "already_registered"),
 }  # fmt: skip
 
 

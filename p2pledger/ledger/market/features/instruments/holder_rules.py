@@ -40,8 +40,9 @@ class SetHolderRulesRule:
     needs       countries as ISO 3166-1 writes them; before rules version 5 at most 20,000 holdings when rules begin
                 or end
     changes     the rules, for what begins from now on; the flag HOLDERS; the sums, which are counted anew from what is
-                held when rules begin, and go when rules end; a scheduled task does that beyond 128 holdings
-    refuses     unknown_asset, not_permitted, bad_party, holder_limit, block_full (while the sums of ended rules go)
+                held when rules begin, and go when rules end; a scheduled task does that beyond 128 holdings, and new
+                rules get block_full until the old sums are gone
+    refuses     unknown_asset, not_permitted, bad_party, holder_limit
     """
 
     def must_sign(self, books: Books, operation: SetHolderRules) -> Iterator[bytes]:
