@@ -23,7 +23,9 @@ from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import Asset, Holding, Table
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE
 from p2pledger.server.index.past import Past
+from p2pledger.storage.index_reader import RECENT
 from tests.data.forking import Walked
 from tests.data.markets import rebuild_index
 from tests.ledger.market.market_world import BOND, account
@@ -81,13 +83,16 @@ def test_every_holding_at_every_height_is_that_of_the_state(walked: Walked, past
         assert parts(read(past, "register", Selection(0, height))) == expected, height
         assert +Counter(changed) == +moved == +Counter(expected), height
         for table in set(Table) - {Table.REPLAY} if height % 25 == 0 else (Table.LOCKS, Table.ENCUMBRANCES):
-            assert list(rows(past.index.at(height), table)) == list(rows(state, table)), (height, table)
+            kept = [row for row in rows(state, table) if table != VIEW_INDEX_TABLE or row[0][0] not in VIEW_INDEX_KINDS]
+            assert list(rows(past.index.at(height), table)) == kept, (height, table)
 
 
 def test_an_index_that_is_deleted_and_rebuilt_has_the_same_content(walked: Walked, tmp_path: Path) -> None:
     def content(directory: Path) -> list[str]:
         with closing(sqlite3.connect(directory / "index" / "index.db")) as file:
-            return list(file.iterdump())
+            # The indexes of views are kept for the last block of each write, so they depend on the pace of writing.
+            recent = tuple(f'INSERT INTO "{table}" VALUES({RECENT},' for table in ("rows", "segments"))
+            return [line for line in file.iterdump() if not line.startswith(recent)]
 
     copy = shutil.copytree(walked.config.directory, tmp_path / "node")
     rebuild_index(copy)
