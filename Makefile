@@ -114,7 +114,7 @@ sanitized-core: $(TOOLS_STAMP)
 sanitize: sanitized-core
 	cd build/sanitize/tree && export ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m pytest tests/core tests/ledger/market/test_bulk_*.py -q \
-	    tests/ledger/market/test_credit.py tests/ledger/market/netting/test_{cycles,on_credit}.py \
+	    tests/ledger/market/test_{credit,indexes,retired_instructions}.py tests/ledger/market/netting/test_{cycles,on_credit}.py \
 	    -p no:cacheprovider $(PARALLEL) -m 'not reference_core and not slow' $(PYTEST_ARGS) && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m tests.core.fuzz --seconds $(FUZZ_SECONDS)
 
