@@ -157,7 +157,8 @@ def test_every_page_shows_and_fits(
 ) -> None:
     queries = [*PAGES, *(f"?{kind}={identifier}" for kind, identifier in objects.items())]
     names = [re.split("[=&]", query[1:])[0] or "overview" for query in queries]
-    assert set(names) == set(re.findall(r'^  (\w+): "\w+",$', (STATIC / "app.js").read_text(), re.MULTILINE))
+    pages = set(re.findall(r'^  (\w+): "\w+",$', (STATIC / "app.js").read_text(), re.MULTILINE))
+    assert set(names) == pages - {"record"}  # This market retires nothing.
     page.resize(width, 700)
     page.emulate(prefers_color_scheme=colours)
     page.open(f"?lang={language}")
