@@ -337,7 +337,7 @@ def holders_behind(books: Books, asset: bytes, mark: bytes) -> Iterator[tuple[by
 def end_record_days(books: Books, place: BlockContext, budget: int = U64_MAX) -> None:
     """What comes first in a block: from here on the holders of these assets are known, whatever moves then.
 
-    It does not wait its turn among the due work, for a transaction of the same block could be before it. It stops
+    It is not queued with the scheduled tasks, because a transaction of the same block could then precede it. It stops
     when ``budget`` is spent: a record date costs the number of its asset's open actions.
     """
     if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and books.row(Resumed, Resumed.key()) is None:

@@ -218,7 +218,7 @@ def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterato
 
 
 def pay_out_before_record_days(books: Books, place: BlockContext) -> None:
-    """Completes the pay-out of each asset whose record day ends with this block, so no register shows half a cycle.
+    """Completes the pay-out of each asset whose record date ends with this block, so no register shows half a cycle.
 
     ``finish_pay_outs`` replaces it from rules version 5 on.
     """
