@@ -244,7 +244,8 @@ async def test_a_batch_from_before_the_oldest_block_is_not_proposed_and_stops_no
         assert digest not in node.pool.open.keys() - node.pool.doubtful
         # A quorum orders it all the same: once, then while it is recent, then twice before either block is final.
         held = holding_of(node.final_version, CASH, BANK)
-        for count in (1, 1, 2):
+        ends_epoch = (node.final_height + 3) % GENESIS.parameters.epoch_blocks == 0  # The pair must share an epoch.
+        for count in (1, 1, 1, 2) if ends_epoch else (1, 1, 2):
             header, outcome, blocks = node.final_block.header, node.final_outcome, []
             for _ in range(count):
                 header = replace(
