@@ -13,7 +13,7 @@ import re
 import shutil
 import zipfile
 import zlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -36,6 +36,7 @@ from p2pledger.server.config import (
 )
 from p2pledger.server.contacts import Contacts, host_and_port
 from p2pledger.server.restore_detection import VIEW_FILE, mark_original
+from p2pledger.server.store_copies import copy_chain
 from p2pledger.signers.files import PROTECTED_SCHEMA
 from p2pledger.signers.passphrases import for_new_key
 from p2pledger.storage.copies import anchor_of, checked_height, copy_database, hand_over
@@ -67,21 +68,10 @@ def back_up(institution: Institution, path: Path) -> int:
         raise InvalidInput(f"{path.parent} is not a directory", code="no_directory")
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(TemporaryDirectory(prefix=f"{path.name}.partial-", dir=path.parent)))
-        files: dict[Path, IO[bytes]] = {}
-
-        def hold_snapshots() -> None:
-            # The node deletes old ones, and a pruned block log is useless without its own. An open file stays.
-            for found in set((folder / SNAPSHOTS_FOLDER).glob("*.snapshot")) - files.keys():
-                with suppress(FileNotFoundError):
-                    files[found] = stack.enter_context(found.open("rb"))
-
-        hold_snapshots()
-        if (folder / CHAIN_FILE).exists():
-            entries = logged_entries(folder)
-            copy_database(folder / CHAIN_FILE, scratch / CHAIN_FILE, hold_snapshots)
-            complete_chain(scratch, entries)
+        files = copy_chain(folder, scratch, stack)
+        if (scratch / CHAIN_FILE).exists():
             height = checked_height(scratch)
-            _require_anchor(scratch, network_id, files)
+            _require_anchor(scratch, network_id)
             files[folder / CHAIN_FILE] = stack.enter_context((scratch / CHAIN_FILE).open("rb"))
         with (scratch / "backup").open("wb") as out:
             os.fchmod(out.fileno(), 0o600)  # It holds everybody's books.
@@ -103,12 +93,10 @@ def back_up(institution: Institution, path: Path) -> int:
     return height
 
 
-def _require_anchor(scratch: Path, network_id: bytes, held: Mapping[Path, IO[bytes]]) -> None:
+def _require_anchor(scratch: Path, network_id: bytes) -> None:
     """DamagedStore if the copied block log is pruned, and the snapshot at its start is not held whole."""
     if anchor := anchor_of(scratch):
-        for path, file in held.items():
-            (scratch / path.name).symlink_to(f"/proc/self/fd/{file.fileno()}")
-        snapshot, _ = Snapshots(scratch, network_id=network_id).newest(at_most_height=anchor)
+        snapshot, _ = Snapshots(scratch / SNAPSHOTS_FOLDER, network_id=network_id).newest(at_most_height=anchor)
         if snapshot is None or snapshot.height != anchor:
             why, hint = "the blocks below it are pruned", "Try again when the node has pruned behind a newer one"
             raise DamagedStore(f"the snapshot of height {anchor} is missing or damaged", why=why, hint=hint)

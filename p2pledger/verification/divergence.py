@@ -28,6 +28,7 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.server.store_copies import at_rest
 from p2pledger.storage.store import Store
 from p2pledger.verification.walk import Step, closing_of, walk
 
@@ -110,10 +111,11 @@ def compare_stores(genesis: Genesis, one: Path, other: Path) -> Divergence:
     """PeerFault names the store whose chain is not valid. InvalidInput ``pruned`` if the fork cannot be located."""
     paths = one, other
     with ExitStack() as stack:
-        stores = [
-            stack.enter_context(Store.read(path, network_id=genesis.network_id, node_key=None, name="p2pledger fork"))
-            for path in paths
-        ]
+        stores = []
+        for path in paths:
+            folder = stack.enter_context(at_rest(path, "p2pledger fork"))
+            store = Store.read(folder, network_id=genesis.network_id, node_key=None, name="p2pledger fork")
+            stores.append(stack.enter_context(store))
         walks = [_steps(genesis, store, path) for store, path in zip(stores, paths, strict=True)]
         lower_height = min(store.load().height for store in stores)
         common_height, rivals = _first_rivals(*walks)

@@ -1,20 +1,55 @@
 """Builds the finality proof of a block from a node's store (simplex).
 
-Each change of validators is proved under the state root of its time, and a store keeps only the newest states. So the
-chain is executed again, as in ``verify``.
+Each change of validators is proved under the state root of its time. A node records these proofs as it goes. Where one
+is missing, as in the store of an earlier release, the chain is executed again, as in ``verify``.
 """
 
 from __future__ import annotations
 
-from p2pledger.ledger.finality import FinalityProof, turn_of
-from p2pledger.primitives.chain.blocks import Header
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final
+
+from p2pledger.ledger.finality import FinalityProof, Turn, check_finality, turn_of
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.votes import Certificate
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.server.anchor import headers_to_certificate, stored_turns
+from p2pledger.server.store_copies import at_rest
+from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.store import Store
 from p2pledger.verification.walk import closing_of, walk
+
+_HOLDER: Final = "p2pledger certificate"
+_MAX_HEADERS: Final = 1_000
+
+
+def finality_in(genesis: Genesis, folder: Path, node_key: bytes, height: int) -> FinalityProof:
+    """As ``export_finality``, from the directory of a node that may be running. Nothing in it changes."""
+    with suppress(P2PLedgerError):  # The full check below names the cause.
+        if (proof := _recorded(genesis, folder, node_key, height)) is not None:
+            check_finality(proof.encode(), genesis.hash)
+            return proof
+    with (
+        at_rest(folder, _HOLDER) as path,
+        Store.read(path, network_id=genesis.network_id, node_key=node_key, name=_HOLDER) as store,
+    ):
+        return export_finality(genesis, store, height)
+
+
+def _recorded(genesis: Genesis, folder: Path, node_key: bytes, height: int) -> FinalityProof | None:
+    """Build the proof from a few rows of ``chain.db``. None if they do not suffice."""
+    with closing(Finals(folder, genesis.network_id, node_key)) as finals:
+        headers: list[bytes] = []
+        for above in range(height, min(finals.newest(), height + _MAX_HEADERS) + 1):
+            header = Block.decode(finals.block(above)).header
+            headers.append(header.encode())
+            if (certificate := finals.certificate(VoteKind.FINALISE, header.id)) is not None:
+                turns = tuple(map(Turn.decode, finals.turns()[: max(0, header.epoch - 1)]))
+                return FinalityProof(genesis.encode(), turns, tuple(headers), certificate)
+    return None
 
 
 def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProof:

@@ -10,15 +10,19 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 from p2pledger.cluster.consortium import load_genesis, node_directory, suggestion
-from p2pledger.cluster.institution import stop_hint, stored_nodes
+from p2pledger.cluster.institution import stored_nodes
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.server.store_copies import at_rest
 from p2pledger.storage.store import Store, verify_directory
 from p2pledger.verification.walk import closing_of, genesis_step, walk
 
 __all__ = ["Audit", "audit_store"]
+
+_HOLDER: Final = "p2pledger verify"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,8 +66,6 @@ def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[s
         try:
             audits.append(audit_store(genesis, store, node_key=seats[name].key, name=name))
         except P2PLedgerError as error:
-            if error.code == "directory_in_use":
-                error.hint = stop_hint(directory)
             if error.code not in ("damaged_store", "wrong_store", "unknown_format", "storage_failed"):
                 raise
             if error.code == "storage_failed":
@@ -87,13 +89,13 @@ def audit_store(
     name: str,
     progress: Callable[[int], None] = lambda height: None,
 ) -> Audit:
-    """Checks one store in full. DirectoryInUse while its node runs; WrongStore if it is another node's."""
-    rows = [str(finding) for finding in verify_directory(directory, name="p2pledger verify")]
-    if rows:
-        # What is known to be damaged is not executed: the first damage would only be reported again in other words.
-        return Audit(name, 0, 0, "", tuple(rows))
-    with Store.read(directory, network_id=genesis.network_id, node_key=node_key, name="p2pledger verify") as store:
-        return _walk(genesis, store, name, progress)
+    """Checks one store in full, from a copy while its node runs. WrongStore if it is another node's."""
+    with at_rest(directory, _HOLDER) as folder:
+        if rows := [str(finding) for finding in verify_directory(folder, name=_HOLDER)]:
+            # Executing a damaged store would only report the first damage again.
+            return Audit(name, 0, 0, "", tuple(rows))
+        with Store.read(folder, network_id=genesis.network_id, node_key=node_key, name=_HOLDER) as store:
+            return _walk(genesis, store, name, progress)
 
 
 def _walk(genesis: Genesis, store: Store, name: str, progress: Callable[[int], None]) -> Audit:

@@ -104,10 +104,11 @@ def test_a_cluster_in_the_background_from_its_start_to_its_verification(p2pledge
         log = p2pledger("cluster", "logs", "VENUE-A", "--lines", 3, "--json", *place).values
         assert len(log["lines"]) == 3
 
-        busy = p2pledger("verify", *place)
-        assert busy.code == 2
-        assert "in use by" in busy.talk
-        assert "p2pledger cluster down" in busy.talk
+        running = p2pledger("verify", "--json", *place)
+        assert running.code == 0, running
+        proof = directory / "running.final"
+        assert p2pledger("certificate", "--height", nodes[0]["height"], "--out", proof, *place).code == 0
+        assert p2pledger("verify", "--certificate", proof, *place).code == 0
     finally:
         down = p2pledger("cluster", "down", *place)
     assert down.code == 0

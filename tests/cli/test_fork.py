@@ -84,7 +84,7 @@ async def test_the_chosen_chain_goes_on_and_records_the_evidence(
         ]
         assert "CSDC       votes" in p2pledger("fork", "evidence", "-d", directory).data
         running = p2pledger("fork", "compare", directory / NODE, folder / "b" / NODE, "--json")
-        assert running.values["code"] == "directory_in_use"
+        assert running.values["double_signers"] == signers, "a running node is compared too"
 
     async with Cluster(directory=directory, processes=False):
         await trio.to_thread.run_sync(report)

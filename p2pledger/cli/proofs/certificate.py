@@ -31,37 +31,24 @@ def certificate(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Write a file that proves a block final to whoever knows the genesis. The node must not be running.
+    """Write a file that proves a block final to whoever knows the genesis.
 
     \b
     Examples: p2pledger certificate --height 7 --out block-7.final
               p2pledger verify --certificate block-7.final
     """
     from p2pledger.cluster.consortium import load_genesis, node_directory, suggestion
-    from p2pledger.cluster.institution import stop_hint, stored_nodes
+    from p2pledger.cluster.institution import stored_nodes
     from p2pledger.ledger.finality import check_finality
-    from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-    from p2pledger.storage.store import Store
-    from p2pledger.verification.finality import export_finality
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.verification.finality import finality_in
 
     genesis = load_genesis(directory)
     seats = stored_nodes(directory)
     if node and node not in seats:
         raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(seats)), code="unknown_node")
     name = node or sorted(seats)[0]
-    try:
-        with Store.open(
-            node_directory(directory, name),
-            network_id=genesis.network_id,
-            node_key=seats[name].key,
-            name="p2pledger certificate",
-            fresh=False,
-        ) as store:
-            proof = export_finality(genesis, store, height)
-    except P2PLedgerError as error:
-        if error.code == "directory_in_use":
-            error.hint = stop_hint(directory)
-        raise
+    proof = finality_in(genesis, node_directory(directory, name), seats[name].key, height)
     data = proof.encode()
     found = check_finality(data, genesis.hash)
     out.write_bytes(data)

@@ -148,7 +148,7 @@ def compare(
     other: Annotated[Path, typer.Argument(metavar="B", help="Another node's folder, or a copy without its key.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Compare the final chains of two stopped nodes: who signed twice, and which trades and holdings differ.
+    """Compare the final chains of two nodes: who signed twice, and which trades and holdings differ.
 
     Both chains are checked against the genesis of A, and executed again. Exit code 1 if they have forked.
 

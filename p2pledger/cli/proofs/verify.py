@@ -35,8 +35,8 @@ def verify(
 ) -> None:
     """Check stored data offline: checksums, linkage, certificates, signatures, and all blocks executed again.
 
-    The nodes must not be running. Exit code 1 if anything is wrong; the damaged block is named. With --certificate
-    a file is checked instead, which needs no store and no node, only the hash of the genesis.
+    Exit code 1 if anything is wrong; the damaged block is named. The store of a running node is copied to TMPDIR
+    first. With --certificate a file is checked instead, which needs only the hash of the genesis.
     """
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.verification.stores import Audit, audit_directory
