@@ -34,6 +34,7 @@ __all__ = [
     "Log",
     "Mark",
     "Persist",
+    "ProbeWanted",
     "Received",
     "RulesRead",
     "Send",
@@ -147,6 +148,11 @@ class IndexListens(Event):
     """The index of this node (``server/index/``) answers on this port; 0: it is starting."""
 
     port: int
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeWanted(Event):
+    """Ask the peers once whether this node is current (``freshness.py``)."""
 
 
 # --- effects --------------------------------------------------------------------------------------------------------

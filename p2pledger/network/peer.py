@@ -39,6 +39,7 @@ from p2pledger.network.effects import (
     Event,
     Identity,
     IndexListens,
+    ProbeWanted,
     Received,
     RulesRead,
     Send,
@@ -49,6 +50,7 @@ from p2pledger.network.effects import (
     TimerFired,
 )
 from p2pledger.network.fetch import Fetcher
+from p2pledger.network.freshness import Freshness
 from p2pledger.network.gaps import Gaps
 from p2pledger.network.heaviest import HeaviestTalk
 from p2pledger.network.peer_scores import LIMIT_POINTS, Conduct
@@ -95,6 +97,7 @@ from p2pledger.primitives.chain.messages import (
     BatchMessage,
     BlockMessage,
     CertificateMessage,
+    Confirmation,
     Follow,
     HavePayloads,
     MeshLink,
@@ -103,6 +106,7 @@ from p2pledger.primitives.chain.messages import (
     Payload,
     PayloadHead,
     Piece,
+    Probe,
     Progress,
     ProposalMessage,
     Query,
@@ -204,6 +208,7 @@ class Peer:
         self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
         self._talk: Talk = HeaviestTalk(self) if self._routes is None else VotingTalk(self, faults, self._routes)
         self._gaps = Gaps(self, self._talk)
+        self.freshness = Freshness(self)
 
     # --- what the shell reads -------------------------------------------------------------------------------------
 
@@ -317,6 +322,8 @@ class Peer:
                 self.node.index_port = port
             case RulesRead(signed):
                 self.obey(self.node.rules_read(signed, now_ms))
+            case ProbeWanted():
+                self.freshness.probe()
             case Started():
                 self.obey(self.node.start(now_ms))
         if more:
@@ -334,6 +341,7 @@ class Peer:
             self._fetch_batches()
             self._talk.ask()
             self._gaps.look()
+            self.freshness.look()
             self._tend_relay()
             self._discover()
             self._set_timer()
@@ -417,6 +425,7 @@ class Peer:
                 self._discovery.closed(key, self.now_ms)
             self._batches.lost(key)
             self._talk.lost(key)
+            self.freshness.lost(key)
 
     def put(self, *effects: Effect) -> None:
         """For the shell."""
@@ -612,7 +621,12 @@ class Peer:
                 session.head_height, session.head = message.head_height, message.head
                 session.has_spoken = True
             case Answer():
-                self._gaps.take(session, message)
+                if not self.freshness.takes(session, message):
+                    self._gaps.take(session, message)
+            case Probe():
+                self.freshness.probed(session, message)
+            case Confirmation():
+                self.freshness.confirmed(session, message)
             case WantAddresses(port):
                 self._tell_addresses(session, port)
             case Addresses():
@@ -715,7 +729,7 @@ class Peer:
 
     def _set_timer(self) -> None:
         times = [self.node.next_timer_ms, self._beat_at_ms, self._batches.next_due_ms, *self._talk.timers_ms()]
-        times.append(self._gaps.due_ms)
+        times += self._gaps.due_ms, self.freshness.due_ms
         if self._discovery is not None:
             times.append(self._discovery.due_ms)
         at_ms = min((time_ms for time_ms in times if time_ms is not None), default=None)

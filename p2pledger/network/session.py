@@ -34,6 +34,8 @@ class PeerSession:
     is_near: bool = False
     """Whether it has answered a ping quickly (``routes.py``)."""
     pings_left: int = 0
+    probe_due_ms: int = 0
+    """When it may be probed again, if it has not answered the last probe (``freshness.py``)."""
 
     @property
     def key(self) -> bytes:

@@ -238,6 +238,11 @@ class Simplex(Engine):
         """Whether a block is being agreed on, so that the other validators have work too."""
         return self._rounds.unfinished or self.proposed is not None
 
+    @property
+    def lacks_blocks(self) -> bool:
+        """Whether a certified block, or one of its ancestors, has yet to arrive."""
+        return not self._ended and bool(self._unlinked or self._tree.missing)
+
     def succeed(self, validators: Validators, last_height: int | None) -> Simplex:
         """The engine of the next epoch, not started yet. It knows what this one kept for it.
 

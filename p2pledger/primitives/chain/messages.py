@@ -36,6 +36,7 @@ __all__ = [
     "MAX_PAYLOAD_BYTES",
     "MAX_PAYLOAD_IDS",
     "MAX_SMALL_PAYLOAD_BYTES",
+    "MAX_WITNESSES",
     "PIECE_BYTES",
     "Addresses",
     "Answer",
@@ -44,6 +45,7 @@ __all__ = [
     "Branch",
     "CertificateMessage",
     "Chain",
+    "Confirmation",
     "Follow",
     "HavePayloads",
     "MeshLink",
@@ -52,6 +54,7 @@ __all__ = [
     "Payload",
     "PayloadHead",
     "Piece",
+    "Probe",
     "Progress",
     "ProgressStatus",
     "ProposalMessage",
@@ -83,6 +86,8 @@ MAX_PAYLOAD_IDS: Final = 1_024
 """In one announcement."""
 MAX_ADDRESSES: Final = 256
 """In one answer."""
+MAX_WITNESSES: Final = 1_024
+"""In one confirmation."""
 Rules: TypeAlias = tuple[tuple[int, Annotated[str, within(1, MOST_RULE_BYTES)]], ...]
 """(index of a transaction, name of the rule that refused it), by index; only where one was named."""
 _MAX_DIGESTS: Final = 64
@@ -272,6 +277,32 @@ class Pong(Message):
 
     type: ClassVar[int] = 26
     sent_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Probe(Message):
+    """Asks how far the chain has got; answered by a Confirmation (``network/freshness.py``). (Wire version 2.)
+
+    With ``hops`` above 0 the receiver also reports what it has heard, and probes its own peers with one hop less.
+    """
+
+    type: ClassVar[int] = 50
+    sent_ms: int
+    hops: int
+
+
+@dataclass(frozen=True, slots=True)
+class Confirmation(Message):
+    """The sender has helped to finalise no block above ``height``. (Wire version 2.)
+
+    ``others``: node keys, each with the milliseconds since the same was true of that node.
+    """
+
+    type: ClassVar[int] = 51
+    sent_ms: int
+    final_height: int
+    height: int
+    others: Annotated[tuple[tuple[Digest, int], ...], within(0, MAX_WITNESSES)]
 
 
 # --- relaying -------------------------------------------------------------------------------------------------------
@@ -480,6 +511,8 @@ _MESSAGES: Final[dict[int, type[Message]]] = {
         BatchForLeader,
         Ping,
         Pong,
+        Probe,
+        Confirmation,
         Payload,
         PayloadHead,
         Piece,
