@@ -123,8 +123,6 @@ class Deliveries(Submissions):
 
     async def least_fee(self) -> int:
         """The fee of one operation that is in force, in native money."""
-        if not self._genesis.issued and not self._genesis.parameters.block_reward:
-            return 0  # Without native money no fee can be voted.
         for _, row in (await self.rows(_PARAMETERS, after=_BEFORE_FEE, limit=1)).lines:
             values = decode(row, limit_bytes=len(row), what="parameter")
             return Fields(values, what="parameter", count=2, version=1).integer("least_fee")

@@ -57,6 +57,7 @@ from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.membership import require_may_sign
 from p2pledger.ledger.market.features.drafts.rules import signed_before
+from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.ledger.market.features.settlement.fails.waiting import schedule_funded
 from p2pledger.ledger.market.features.validators.elastic import count_block
@@ -77,6 +78,7 @@ from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
+from p2pledger.primitives.market.governance import CastVote, Propose, WithdrawProposal
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
@@ -356,6 +358,8 @@ def _execute_one(
 
     # Rule 3: the fee that the payer allows.
     fee = parameters.least_fee * len(transaction.operations)
+    if fee and _is_free_vote(state, transaction, place, fee):
+        fee = 0
     if fee > transaction.max_fee:
         if not _is_duty(state, transaction, place):
             return refused(Reason.FEE_TOO_LOW)
@@ -404,6 +408,16 @@ def _is_duty(state: Readable, transaction: Transaction, place: BlockContext) -> 
         return False
     seats = Books(state).validators_in_force(place.spec.epoch_of(place.height)).members
     return any(account_of_key(seat.key) == transaction.fee_payer for seat in seats)
+
+
+def _is_free_vote(state: Readable, transaction: Transaction, place: BlockContext, fee: int) -> bool:
+    """Whether a voter proposes or votes without the money for the fee. No fee may leave a network unable to vote."""
+    first, *others = transaction.operations
+    if not place.has(Gate.FREE_VOTES) or others or not isinstance(first, Propose | CastVote | WithdrawProposal):
+        return False
+    books = Books(state)
+    is_poor = first.by == transaction.fee_payer and books.native(first.by) < fee
+    return is_poor and any(voter.account == first.by for voter in voters_of(books, place))
 
 
 def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:

@@ -49,6 +49,8 @@ enum {
     GATE_SURCHARGES = 5,
     GATE_RETENTION = 5,
     GATE_VOTED_POWERS = 5,
+    GATE_EXPELLED_KEEPERS_YIELD = 5,
+    GATE_FREE_VOTES = 5,
 };
 
 /* Operations. */

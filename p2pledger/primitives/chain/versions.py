@@ -84,6 +84,8 @@ class Gate(Enum):
     SURCHARGES = 5, "A simple transaction is charged little work, and a surcharge at execution if it meets flags."
     RETENTION = 5, "Finished records leave the state after `retention_days`, if the genesis or a vote sets it."
     VOTED_POWERS = 5, "A vote on a party's roles replaces its sponsor, and `voted_powers` reserves offices for votes."
+    EXPELLED_KEEPERS_YIELD = 5, "An expelled keeper can neither end a link nor open a closed network."
+    FREE_VOTES = 5, "A voter that cannot pay the fee proposes, votes and withdraws a proposal without one."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -1,7 +1,7 @@
 """The changes that a proposal can make (docs/operating/governance.md).
 
-A change is the canonical array `[code, field, ...]`. None refers to a holding or a block, so no vote can undo a final
-result.
+A change is the canonical array `[code, field, ...]`. None moves a holding or refers to a block, so no vote can undo a
+final result.
 """
 
 from __future__ import annotations
@@ -43,7 +43,10 @@ __all__ = [
     "DropPermission",
     "DropReader",
     "ExpelMember",
+    "IssueNativeMoney",
     "Method",
+    "NameSuccessor",
+    "OpenRegister",
     "Question",
     "ReinstateMember",
     "RemoveOperator",
@@ -276,6 +279,38 @@ class CancelProposal(Change):
     number: int
 
 
+@dataclass(frozen=True, slots=True)
+class OpenRegister(Change):
+    code = 19
+    asks = (Question.MEMBERS, Question.GOVERNANCE)
+    rules_version = 5
+    register: RegisterCode
+    keeper: Account
+    title: Annotated[str, within(0, 200)] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class NameSuccessor(Change):
+    """The successor takes over the functions of an expelled member, but neither its holdings nor its debts."""
+
+    code = 20
+    asks = (Question.MEMBERS, Question.GOVERNANCE)
+    rules_version = 5
+    member: Account
+    successor: Account
+
+
+@dataclass(frozen=True, slots=True)
+class IssueNativeMoney(Change):
+    """Creates the money in which fees are paid. Under pos and dpos it is also a question of validators."""
+
+    code = 21
+    asks = (Question.GOVERNANCE,)
+    rules_version = 5
+    account: Account
+    amount: Annotated[int, within(1, 2**62)]
+
+
 _KINDS: Final[tuple[type[Change], ...]] = (
     SetParameter,
     AdmitMember,
@@ -295,6 +330,9 @@ _KINDS: Final[tuple[type[Change], ...]] = (
     DesignateOperator,
     RemoveOperator,
     CancelProposal,
+    OpenRegister,
+    NameSuccessor,
+    IssueNativeMoney,
 )
 CHANGES: Final[Mapping[int, type[Change]]] = {kind.code: kind for kind in _KINDS}
 """By code."""

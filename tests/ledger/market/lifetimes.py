@@ -11,7 +11,7 @@ STANDING = {
     "validators": "ParameterRow ValidatorsRow EvidenceRow RulesRow Native Issued Stake Staked Period Attested "
     "DecisionRow",
     "parties": "Party Owner PartyAccount Lookalike Beneficiary Permission Claim Trusted",
-    "governance": "ArticleRow MemberRow ReaderRow VotingRuleRow OperatorRow BylawRow",
+    "governance": "ArticleRow MemberRow ReaderRow SuccessorRow VotingRuleRow OperatorRow BylawRow",
     "recovery": "GuardiansRow RecoveryRow RecoveredRow",
     "instruments": "InstrumentRow Accreditation Venue HolderRules HolderSum",
     "calendars": "CalendarRow FormerCalendar",

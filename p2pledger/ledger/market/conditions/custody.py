@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.membership import acting_for
 from p2pledger.ledger.market.conditions.parties import Owner, has_role, holder_of
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import NOBODY, Table, TableRow, register_of
@@ -134,7 +135,7 @@ def entitled_to(books: Books, account: bytes, asset: bytes | None = None) -> Ite
     chain = chain_of(books, account)
     yield chain[0][1].owner if chain else holder_of(books, account), "owners see what is theirs"
     for _, row in chain:
-        yield row.custodian, "custodians see what is held through them"
+        yield acting_for(books, row.custodian), "custodians see what is held through them"
     register = None if asset is None else books.register(register_of(asset))
     if register is not None:
         yield register.depository, "depositories see their own register"

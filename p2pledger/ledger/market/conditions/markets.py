@@ -10,6 +10,7 @@ from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
+from p2pledger.ledger.market.conditions.membership import acting_for
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
@@ -131,7 +132,7 @@ def member_of(books: Books, market: MarketRow, account: bytes) -> Member | None:
 
 def operator_of(books: Books, market: MarketRow) -> bytes:
     """Who admits members, closes cycles and declares defaults: the central counterparty, else the calendar's owner."""
-    return market.central_counterparty or require_calendar(books, market.name).owner
+    return acting_for(books, market.central_counterparty or require_calendar(books, market.name).owner)
 
 
 def next_cycle_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:

@@ -28,6 +28,8 @@ __all__ = [
     "MemberRow",
     "ReaderRow",
     "RecoveredRow",
+    "SuccessorRow",
+    "acting_for",
     "is_expelled",
     "is_reader",
     "require_may_sign",
@@ -79,6 +81,23 @@ class RecoveredRow(PartRow):
     kind: ClassVar[int] = 2
 
     policy_version: int
+
+
+@dataclass(frozen=True, slots=True)
+class SuccessorRow(PartRow):
+    """By expelled member: the party that has its functions now, and the registers whose first keeper it was."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 165
+
+    successor: bytes
+    registers: tuple[bytes, ...]
+
+
+def acting_for(books: Books, account: bytes) -> bytes:
+    """Return the account that exercises this account's functions: its party's successor, if any, or else itself."""
+    row = books.row(SuccessorRow, SuccessorRow.key(holder_of(books, account))) if is_expelled(books, account) else None
+    return account if row is None else row.successor
 
 
 def is_reader(books: Books, key: bytes) -> bool:

@@ -31,6 +31,7 @@ from typing import TYPE_CHECKING, ClassVar, Final, Self
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books, decoded_row
 from p2pledger.ledger.market.conditions.instruments import class_of, holds_until
+from p2pledger.ledger.market.conditions.membership import acting_for
 from p2pledger.ledger.market.conditions.parties import has_role, party_of, roles_in_force
 from p2pledger.ledger.market.conditions.rulebook import Article, article_of, as_voted
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
@@ -404,4 +405,4 @@ def is_setter(books: Books, by: bytes, permission: Permission) -> bool:
     if NOBODY in (by, permission.by):  # Governance overrules everybody, and nobody overrules governance.
         return by == NOBODY
     party = party_of(books, by) or by
-    return party == permission.by or has_role(books, party, Role.OPERATOR)
+    return party == acting_for(books, permission.by) or has_role(books, party, Role.OPERATOR)

@@ -13,6 +13,7 @@ from itertools import islice
 
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
+from p2pledger.ledger.market.conditions.membership import SuccessorRow
 from p2pledger.ledger.tables import Register
 
 __all__ = ["calendar_of", "close_of"]
@@ -20,15 +21,19 @@ __all__ = ["calendar_of", "close_of"]
 
 def calendar_of(state: Readable, register: bytes = b"", limit: int | None = None) -> CalendarRow:
     """The calendar by which the days of a register (4 bytes) end, or those of all registers; ``NO_CALENDAR``, which
-    goes by UTC, where no keeper has made one. Of several of one keeper the first by name counts.
+    goes by UTC, where no keeper has made one. Of several of one keeper the first by name counts. A register
+    keeps its calendar under a successor.
 
     ``limit`` bounds the number of registers and of calendars that are read.
     """
     books = Books(state)
     keepers = {code: row.depository for code, row in islice(books.rows(Register), limit)}
     own = keepers.get(register, b"")
-    found = [row for _, row in islice(books.rows(CalendarRow), limit) if row.owner in keepers.values()]
-    return min(found, key=lambda row: (row.owner != own, row.name), default=NO_CALENDAR)
+    former = {key[1:33]: row for key, row in islice(books.rows(SuccessorRow), limit) if row.registers}
+    first = next((member for member, row in former.items() if register in row.registers), own)
+    owners = {*keepers.values(), *former}
+    found = [row for _, row in islice(books.rows(CalendarRow), limit) if row.owner in owners]
+    return min(found, key=lambda row: (row.owner != first, row.owner != own, row.name), default=NO_CALENDAR)
 
 
 def close_of(calendar: CalendarRow, day: int) -> int:

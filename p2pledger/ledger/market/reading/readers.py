@@ -3,8 +3,8 @@
 **Open or closed.** A network starts open: every admitted client reads everything. A register's keeper votes to close it
 by a claim about itself: topic ``readers``, value ``entitled``, no expiry. While more than half of the keepers have this
 claim, the network is *closed*, and each client reads only its own data. The decision is ledger state, so every node
-applies it from the same block, including restarted and new nodes, and block execution is unaffected. The keepers are
-fixed in the genesis: taking or leaving a seat cannot open a network.
+applies it from the same block, including restarted and new nodes, and block execution is unaffected. No change of seats
+or keepers opens a network (``features/governance/keepers.py``).
 
 **In a closed network**
 

@@ -231,6 +231,7 @@ def test_only_classified_code_writes_the_rows_that_hold_powers():
     assert {"/".join(path.parts[-2:]) for path in writers} == {
         "conditions/permissions.py",
         "governance/changes.py",
+        "governance/keepers.py",
         "governance/members.py",
         "governance/seats.py",
         "ledger/rules_in_force.py",

@@ -4,10 +4,11 @@ from dataclasses import replace
 
 from p2pledger.ledger.market.conditions.membership import is_expelled
 from p2pledger.ledger.market.features.governance.rows import operator_at
+from p2pledger.ledger.tables import Register
 from p2pledger.primitives.chain.transactions import Lock, Transfer
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import CastVote, Decree, PortAccount, PortHolding, Propose, WithdrawProposal
-from p2pledger.primitives.market.parties import Allocate
+from p2pledger.primitives.market.parties import Allocate, RoleNumber
 from p2pledger.primitives.names import account_of_key
 from tests.ledger.market.governance.council import option
 from tests.ledger.market.market_world import BOND, DAY_MS, account
@@ -32,6 +33,8 @@ def draw_governance(room, kind):
         if operator_at(room.books, room.now_ms) is None and not room.one_in(4):
             return carried(room, to.DesignateOperator(OPERATOR, (to.Question.PARAMETERS,), room.now_ms + 60 * DAY_MS))
         return [Decree(OPERATOR, room.salt(), "a decree", (change.encode(),))]
+    if kind is Propose and room.one_in(2):
+        return _latecomer(room)
     if kind is Propose:
         no_regulator = [to.ExpelMember(account(name)) for name in ("regulator", "court")]
         return carried(room, *room.pick(([change], [change, change], no_regulator)))[: room.pick((1, 1, 4))]
@@ -39,6 +42,23 @@ def draw_governance(room, kind):
     if kind is WithdrawProposal:
         return [made, WithdrawProposal(made.by, made.id), first][: room.pick((2, 3))]
     return room.pick(([made, first, *others], [made, first, first], [first], [made, replace(first, by=ALICE)]))
+
+
+def _latecomer(room):
+    """A depository joins with a register, and succeeds the last one, for which Bob has locked a unit."""
+    late = [row.depository for code, row in room.books.rows(Register) if code.startswith(b"L")]
+    name = f"late {len(late)}"
+    new = account(name)
+    changes = [
+        to.AdmitMember(name, key("keeper").public_key, (RoleNumber.DEPOSITORY,)),
+        to.OpenRegister(f"L{len(late):03}".encode(), new),
+    ]
+    if late:
+        changes += [to.ExpelMember(late[-1]), to.NameSuccessor(late[-1], new)]
+    if room.one_in(6):
+        changes.append(room.pick((to.IssueNativeMoney(new, 1), to.NameSuccessor(BOB, new), changes[1])))
+    room.signs.update(dict.fromkeys(late, "keeper"))
+    return [*[Lock(BOB, BOND, 1, keeper) for keeper in late[-1:]], *carried(room, *changes)]
 
 
 def _porting(room, kind):

@@ -68,7 +68,7 @@ from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.faults import FAULT_OPERATIONS, TASK_BYTES
-from p2pledger.primitives.market.governance import GOVERNANCE_OPERATIONS
+from p2pledger.primitives.market.governance import GOVERNANCE_OPERATIONS, Propose
 from p2pledger.primitives.market.instructions import Leg, Origin
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.market.money import MoneyKind
@@ -164,6 +164,7 @@ def _isins() -> tuple[bytes, ...]:
 NEW_ISINS: Final = _isins()
 
 WEIGHTS: Final = {
+    Propose: 10,
     tx.Transfer: 4, tx.Lock: 3, tx.Release: 3, tx.Issue: 4, tx.SetValidators: 3, tx.Report: 3,
     parties.Allocate: 3, parties.RegisterParty: 2,
     instructions.Instruct: 9, instructions.Affirm: 9, instructions.LockInstruction: 6, instructions.Settle: 6,

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import money, permissions
+from p2pledger.ledger.market.conditions.membership import acting_for
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, require_in
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
@@ -79,7 +80,7 @@ class LockRule:
 class ReleaseRule:
     """Gives locked holdings back to the account that owns them.
 
-    who may     the controller of a lock
+    who may     the controller of a lock; its successor, if a vote has named one
     signed by   controller
     needs       the asset; the amount locked under this controller
     changes     the controller's lock shrinks, and with it locked of the account; free grows
@@ -87,7 +88,7 @@ class ReleaseRule:
     """
 
     def must_sign(self, books: Books, operation: tx.Release) -> Iterator[bytes]:
-        yield operation.controller
+        yield acting_for(books, operation.controller)
 
     def execute(self, books: Books, operation: tx.Release, place: BlockContext) -> None:
         asset, account, amount = operation.asset, operation.account, operation.amount

@@ -15,6 +15,7 @@ from p2pledger.ledger.market.conditions.calendars import (
     require_calendar,
     weekday_of,
 )
+from p2pledger.ledger.market.conditions.membership import acting_for
 from p2pledger.ledger.market.features.calendars.rows import put_calendar
 from p2pledger.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.frozen_records import replace
@@ -49,7 +50,7 @@ class SetCalendarRule:
         permissions.require(books, place, operation.by, operation.code)
         key = calendar_key(operation.name)
         present = books.row(CalendarRow, key)
-        if present is not None and present.owner != operation.by:
+        if present is not None and acting_for(books, present.owner) != operation.by:
             raise Refused(Reason.NOT_PERMITTED, present.title)
         opening, settlement, cut_off = (
             operation.opening_minute,
@@ -60,7 +61,7 @@ class SetCalendarRule:
             raise Refused(Reason.BAD_CALENDAR, f"calendar {operation.name}")
         _require_sound(operation)
         row = CalendarRow(
-            operation.by,
+            operation.by if present is None else present.owner,
             operation.name,
             1 if present is None else present.version + 1,
             operation.utc_offset,
@@ -145,7 +146,7 @@ def _own_calendar(books: Books, operation: CloseDay | ReopenDay, place: BlockCon
     """The calendar, if it belongs to who signs, and the day is not over there."""
     permissions.require(books, place, operation.by, operation.code)
     row = require_calendar(books, operation.calendar)
-    if row.owner != operation.by:
+    if acting_for(books, row.owner) != operation.by:
         raise Refused(Reason.NOT_PERMITTED, row.title)
     if operation.day < row.day_of(place.time_ms):
         raise Refused(Reason.WRONG_TIME, f"{day_text(operation.day)} is over")

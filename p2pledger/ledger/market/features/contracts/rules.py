@@ -12,6 +12,7 @@ from p2pledger.contracts.running import Contract, State
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders, permissions
+from p2pledger.ledger.market.conditions.membership import acting_for
 from p2pledger.ledger.market.conditions.needed import first_kept_day
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.published import PublishedValue, published_key, series_of
@@ -231,7 +232,7 @@ class EndContractRule:
 class PublishValueRule:
     """Says what a price or a rate is on a day.
 
-    who may     everybody: it counts where a contract names him
+    who may     everybody, or its successor in its name; the value counts where a contract names it
     signed by   by
     needs       a number in its shortest form; nothing else said for that day
     changes     the value
@@ -239,10 +240,10 @@ class PublishValueRule:
     """
 
     def must_sign(self, books: Books, operation: PublishValue) -> Iterator[bytes]:
-        yield operation.by
+        yield acting_for(books, operation.by)
 
     def execute(self, books: Books, operation: PublishValue, place: BlockContext) -> None:
-        permissions.require(books, place, operation.by, operation.code)
+        permissions.require(books, place, acting_for(books, operation.by), operation.code)
         value = operation.value
         try:
             is_shortest = value.isascii() and number_text(number_of(value)) == value

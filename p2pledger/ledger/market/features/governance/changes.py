@@ -15,7 +15,7 @@ from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import has_role, party_named, powers_need_votes
 from p2pledger.ledger.market.conditions.rulebook import ARTICLES, ArticleRow
-from p2pledger.ledger.market.features.governance import members
+from p2pledger.ledger.market.features.governance import keepers, members
 from p2pledger.ledger.market.features.governance.rows import (
     BylawRow,
     OperatorRow,
@@ -27,6 +27,7 @@ from p2pledger.ledger.market.features.governance.rows import (
 from p2pledger.ledger.market.features.governance.seats import Seats
 from p2pledger.ledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
 from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
+from p2pledger.ledger.market.features.validators.staking import STAKED_ENGINES, issue_native
 from p2pledger.ledger.parameters_in_force import change_parameters
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.rules_in_force import RulesRow, newest_and_earliest
@@ -76,6 +77,8 @@ def questions_of(books: Books, place: BlockContext, changes: Sequence[Change]) -
             roles = set(members.role_names(change.roles)) ^ set(() if party is None else party.roles)
             if party is not None and party.sponsor != NOBODY and place.has(Gate.VOTED_POWERS):
                 roles.update(party.roles)  # It confirms the offices that a sponsor gave.
+        elif isinstance(change, to.IssueNativeMoney) and place.spec.engine in STAKED_ENGINES:
+            asked.add(Question.VALIDATORS)
         # An article can hand an office's operations to any role.
         opens_offices = isinstance(change, to.SetArticle) and powers_need_votes(books)
         is_switch = _sets_voted_powers(change) and place.has(Gate.VOTED_POWERS)
@@ -158,6 +161,14 @@ def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> 
             members.set_roles(books, change, ends_sponsorship=place.has(Gate.VOTED_POWERS))
         case to.ReinstateMember(member):
             members.set_expelled(books, member, on=False, is_trial=is_trial)
+        case to.OpenRegister():
+            keepers.open_register(books, place, change)
+        case to.NameSuccessor():
+            keepers.name_successor(books, place, change)
+        case to.IssueNativeMoney(account, amount):
+            _require(place.spec.profile != "public", "in a public network only blocks create native money")
+            require_unexpelled(books, [account])
+            issue_native(books, account, amount)
         case to.AdmitReader():
             members.admit_reader(books, change)
         case to.DropReader(name):

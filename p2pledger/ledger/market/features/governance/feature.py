@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.ledger.market.conditions.membership import MemberRow, ReaderRow
+from p2pledger.ledger.market.conditions.membership import MemberRow, ReaderRow, SuccessorRow
 from p2pledger.ledger.market.conditions.rulebook import ArticleRow
 from p2pledger.ledger.market.feature import (
     Feature,
@@ -30,6 +30,7 @@ GOVERNANCE: Final = Feature(
     rows=(
         MemberRow,
         ReaderRow,
+        SuccessorRow,
         ArticleRow,
         rows.VotingRuleRow,
         rows.OperatorRow,

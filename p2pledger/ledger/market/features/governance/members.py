@@ -8,7 +8,13 @@ from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, require_distinct, take_name
-from p2pledger.ledger.market.conditions.membership import MemberRow, ReaderRow, is_expelled, require_unexpelled
+from p2pledger.ledger.market.conditions.membership import (
+    MemberRow,
+    ReaderRow,
+    SuccessorRow,
+    is_expelled,
+    require_unexpelled,
+)
 from p2pledger.ledger.market.conditions.parties import (
     MOST_ACCOUNTS,
     SUPERVISORY_ROLES,
@@ -83,6 +89,8 @@ def set_expelled(books: Books, member: bytes, *, on: bool, is_trial: bool) -> No
     party = require_member(books, member)
     if is_expelled(books, member) == on:
         raise Refused(Reason.BAD_PROPOSAL, f"{'already' if on else 'not'} expelled: {party.name}")
+    if not on and books.row(SuccessorRow, SuccessorRow.key(member)) is not None:
+        raise Refused(Reason.BAD_PROPOSAL, f"it has a successor: {party.name}")
     for account in [member] if is_trial else list(accounts_of(books, member)):
         set_account_flag(books, account, AccountFlag.EXPELLED, on)
     if on:

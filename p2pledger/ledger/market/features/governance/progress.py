@@ -55,6 +55,8 @@ _COSTLY: Final = (
     to.DropReader,
     to.SetPermission,
     to.DropPermission,
+    to.OpenRegister,
+    to.NameSuccessor,
 )
 _BY_HEIGHT: Final = HeightRow.prefix()
 _BY_TIME: Final = TimerRow.prefix()

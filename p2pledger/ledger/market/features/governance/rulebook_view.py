@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pledger.ledger.market.conditions.membership import ReaderRow, is_expelled
+from p2pledger.ledger.market.conditions.membership import ReaderRow, SuccessorRow, is_expelled
 from p2pledger.ledger.market.conditions.parties import roles_in_force
 from p2pledger.ledger.market.conditions.permissions import permissions_of
 from p2pledger.ledger.market.conditions.rulebook import ARTICLES, as_voted, name_of
@@ -14,7 +14,7 @@ from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.readers import is_closed
 from p2pledger.ledger.parameters_in_force import settings
 from p2pledger.ledger.rules_in_force import next_activation
-from p2pledger.ledger.tables import NOBODY, Party, ValidatorsRow, validators_key
+from p2pledger.ledger.tables import NOBODY, Party, Register, ValidatorsRow, validators_key
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.market.changes import Question
@@ -29,7 +29,8 @@ __all__ = ["rulebook"]
 
 def rulebook(read: Reading, fields: Fields) -> Rulebook:
     """The rules in force after the block that is read."""
-    return Rulebook((*_network(read), *_validators(read), *_voting(read), *_members(read), *_articles(read)))
+    sections = (_network, _validators, _voting, _members, _keepers, _articles)
+    return Rulebook(tuple([line for section in sections for line in section(read)]))
 
 
 def _line(section: str, name: str, /, **facts: object) -> RuleLine:
@@ -102,6 +103,14 @@ def _members(read: Reading) -> Iterator[RuleLine]:
             )
     for key, reader in read.books.rows(ReaderRow):
         yield _line("readers", reader.name, key=key[1:33].hex())
+
+
+def _keepers(read: Reading) -> Iterator[RuleLine]:
+    for code, register in read.books.rows(Register):
+        name = code.rstrip(b"\0").decode()
+        yield _line("registers", name, keeper=read.name(register.depository), title=register.name)
+    for key, row in read.books.rows(SuccessorRow):
+        yield _line("successors", read.name(key[1:33]), successor=read.name(row.successor))
 
 
 def _articles(read: Reading) -> Iterator[RuleLine]:

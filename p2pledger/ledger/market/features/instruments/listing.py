@@ -10,6 +10,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.instruments import Accreditation, InstrumentRow, is_accredited, outstanding
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, free_name, require_distinct, take_name
+from p2pledger.ledger.market.conditions.membership import acting_for
 from p2pledger.ledger.market.conditions.parties import has_role, holder_of
 from p2pledger.ledger.market.conditions.venues import Venue, venue_key
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
@@ -147,7 +148,7 @@ class AccreditRule:
         if books.row(Party, operation.issuer) is None:
             raise Refused(Reason.UNKNOWN_PARTY)
         party, present = holder_of(books, operation.by), books.row(Accreditation, operation.issuer)
-        if present is not None and present.by != party:
+        if present is not None and acting_for(books, present.by) != party:
             if not (has_role(books, party, Role.REGULATOR) or has_role(books, party, Role.OPERATOR)):
                 raise Refused(Reason.ALREADY_REGISTERED, rule="the issuer was accredited by another party")
         books.put(Accreditation, operation.issuer, Accreditation(party, operation.until_ms))

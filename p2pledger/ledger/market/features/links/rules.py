@@ -27,6 +27,7 @@ from typing import Any, ClassVar, Final
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.instruments import holds_until, is_mirror
+from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
@@ -35,6 +36,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.queries import Finding, assets, rows
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.ledger.tables import Flow, Holding, PartRow, Table, TableRow, asset_of, register_of
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -152,7 +154,7 @@ class EndLinkRule:
     signed by   depository
     needs       a link that stands
     changes     nothing crosses by it any more
-    refuses     (unknown_register), not_permitted, no_link
+    refuses     (unknown_register), not_permitted, expelled, no_link
     """
 
     def must_sign(self, books: Books, operation: EndLink) -> Iterator[bytes]:
@@ -163,6 +165,8 @@ class EndLinkRule:
         own = target if _depository(books, target) == depository else source
         _depository(books, source)
         permissions.require(books, place, depository, operation.code, register=own)
+        if place.has(Gate.EXPELLED_KEEPERS_YIELD):  # The link may be its holders' only way to another register.
+            require_unexpelled(books, [depository])
         key = link_key(source, target, operation.instrument)
         present = books.row(Link, key)
         if present is None or not present.is_open:

@@ -20,6 +20,7 @@ from p2pledger.ledger.market.conditions.markets import (
     next_cycle_ms,
     operator_of,
 )
+from p2pledger.ledger.market.conditions.membership import acting_for
 from p2pledger.ledger.market.conditions.orders import name_of
 from p2pledger.ledger.market.conditions.valuation import is_haircut
 from p2pledger.ledger.market.features.netting.closing import begin_closing
@@ -113,7 +114,7 @@ class SetNettingRule:
     def execute(self, books: Books, operation: SetNetting, place: BlockContext) -> None:
         permissions.require(books, place, operation.by, operation.code)
         calendar = require_calendar(books, operation.market)
-        if calendar.owner != operation.by:
+        if acting_for(books, calendar.owner) != operation.by:
             raise Refused(Reason.NOT_PERMITTED, calendar.title)
         _require_sound(books, calendar, operation)
         market = MarketRow(

@@ -10,9 +10,12 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.claims import COUNTRY, Claim, Trusted, topic_key
 from p2pledger.ledger.market.conditions.instruments import holds_until
+from p2pledger.ledger.market.conditions.membership import acting_for, require_unexpelled
 from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.reading.readers import READERS
 from p2pledger.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.ledger.tables import Party
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer, country_is_valid
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -73,18 +76,20 @@ class IssueClaimRule:
 class RevokeClaimRule:
     """Takes a claim back.
 
-    who may     the party that made it, trusted or not
+    who may     the party that made it, trusted or not; its successor, if a vote has named one
     signed by   issuer
     needs       a claim of the issuer about subject and topic
     changes     the claim goes
-    refuses     not_permitted, unknown_record
+    refuses     not_permitted, expelled, unknown_record
     """
 
     def must_sign(self, books: Books, operation: RevokeClaim) -> Iterator[bytes]:
-        yield operation.issuer
+        yield acting_for(books, operation.issuer)
 
     def execute(self, books: Books, operation: RevokeClaim, place: BlockContext) -> None:
-        permissions.require(books, place, operation.issuer, operation.code)
+        permissions.require(books, place, acting_for(books, operation.issuer), operation.code)
+        if operation.topic == READERS and place.has(Gate.EXPELLED_KEEPERS_YIELD):
+            require_unexpelled(books, [operation.issuer])
         key = operation.subject + topic_key(operation.topic) + operation.issuer
         if books.row(Claim, key) is None:
             raise Refused(Reason.UNKNOWN_RECORD, rule=f"claim about {operation.topic}")

@@ -9,6 +9,7 @@ from typing import Any, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders, orders, permissions
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, free_name, owner_of, require_distinct, take_name
+from p2pledger.ledger.market.conditions.membership import acting_for
 from p2pledger.ledger.market.conditions.parties import (
     MOST_ACCOUNTS,
     Owner,
@@ -91,7 +92,7 @@ class RegisterPartyRule:
         owner = books.row(Owner, party)
         if owner is not None and owner.owner != party:
             raise Refused(Reason.ALREADY_REGISTERED, rule="the account belongs to a party")
-        if present is not None and present.sponsor not in (NOBODY, sponsor) and not is_operator:
+        if present is not None and acting_for(books, present.sponsor) not in (NOBODY, sponsor) and not is_operator:
             raise Refused(Reason.ALREADY_REGISTERED, rule="the party has another sponsor")
         roles = _require_sound(operation, place.rules_version)
         if operation.lei and owner_of(books, NameKind.LEI, operation.lei) not in (None, party):

@@ -11,14 +11,23 @@ from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_amount, require_native, require_room
-from p2pledger.ledger.tables import Stake, Staked
+from p2pledger.ledger.tables import Issued, Stake, Staked, engine_key
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.reasons import Reason
 
-__all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule"]
+__all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule", "issue_native"]
 
 STAKED_ENGINES = ("pos", "dpos")
 """The engines that choose by stake."""
+
+
+def issue_native(books: Books, account: bytes, amount: int) -> None:
+    """Create native money in an account. Refuses ``unknown_account`` and ``overflow``."""
+    require_account(books, account)
+    issued = (books.row(Issued, engine_key(0)) or Issued(0)).amount
+    require_room(issued, amount)
+    books.put(Issued, engine_key(0), Issued(issued + amount))
+    books.put_native(account, books.native(account) + amount)
 
 
 class PayRule:

@@ -10,6 +10,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.ledger.market.conditions.markets import has_defaulted, market_of, member_of
+from p2pledger.ledger.market.conditions.membership import acting_for
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.features.settlement.agreement import close, with_participant
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to, pass_credit
@@ -74,7 +75,7 @@ class SetFailRulesRule:
     def execute(self, books: Books, operation: SetFailRules, place: BlockContext) -> None:
         permissions.require(books, place, operation.by, operation.code)
         calendar, market = require_calendar(books, operation.calendar), calendar_key(operation.calendar)
-        if calendar.owner != operation.by:
+        if acting_for(books, calendar.owner) != operation.by:
             raise Refused(Reason.NOT_PERMITTED, calendar.title)
         if require_asset(books, operation.money).kind is not AssetKind.MONEY:
             raise Refused(Reason.BAD_FAIL_RULES, "penalties are paid in money")
