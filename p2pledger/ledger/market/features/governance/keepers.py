@@ -26,8 +26,6 @@ from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import register_code
 from p2pledger.primitives.reasons import Reason
 
-__all__ = ["name_successor", "open_register"]
-
 MAX_REGISTERS: Final = 1_024
 """As in a genesis."""
 MAX_SUCCESSIONS: Final = 1_024
