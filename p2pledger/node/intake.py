@@ -345,6 +345,10 @@ class Intake:
     def _own_batch_waits(self) -> bool:
         if self._slot != self._family.batch_slot:
             return False
+        return self.has_own_unordered()
+
+    def has_own_unordered(self) -> bool:
+        """Whether a batch of this node waits for a block."""
         return not self._own_open - self._early() <= self._chain.ordered(self._family.tip)
 
     def holds_unordered(self, entry: Entry) -> bool:
@@ -409,6 +413,10 @@ class Intake:
                 until, identifier = batch.valid_until(at), batch.ids[32 * at : 32 * at + 32]
                 if until <= home.final_height or remembered(home.final_version, until, identifier) is not None:
                     self.pool.doubtful.add(batch.digest)
+
+    def lacks(self, digest: bytes) -> bool:
+        """Whether a batch is neither held nor being checked."""
+        return not self._is_held(digest) and digest not in self._checking
 
     def _is_held(self, digest: bytes) -> bool:
         return digest in self.pool.open or digest in self.pool.recent

@@ -47,6 +47,7 @@ from p2pledger.node.heaviest import Heaviest
 from p2pledger.node.intake import Intake
 from p2pledger.node.mempool import Mempool
 from p2pledger.node.outbox import NodeEffect, Outbox
+from p2pledger.node.proposal_counts import ProposalCounts
 from p2pledger.node.proposals import Proposals
 from p2pledger.node.reorganisation import Head
 from p2pledger.node.replay import replay
@@ -130,6 +131,7 @@ class Node:
         self._proposals = Proposals(
             genesis, keypair.public_key, self.chain, self.pool, archive, self.rules, self._family.builders
         )
+        self.proposal_counts = ProposalCounts(self, self._family, self._intake.lacks, self._intake.has_own_unordered)
         self._reports = Reports(genesis, keypair)
         self._attester = Attester(genesis, keypair)
         self._adopt_parameters()
@@ -291,6 +293,7 @@ class Node:
     def start(self, now_ms: int) -> list[NodeEffect]:
         """Once, before all else."""
         self._begin(now_ms)
+        self.proposal_counts.since_ms = now_ms
         if not self.rules.stops(self.chain.root):
             self._intake.start()
             self._engine_did(self._family.engine.start(now_ms))
@@ -328,7 +331,7 @@ class Node:
             case consensus.BranchArrived(blocks, sender):
                 self._family.came(blocks, sender)
             case _:
-                pass
+                self.proposal_counts.heard(event)
         self.tell_engine(event)
         return self.out.take()
 
@@ -438,6 +441,7 @@ class Node:
         answered = False
         for verdict in self._proposals.verdicts(self.out.now_ms, self._family.voted_view):
             block, reason = verdict.block, verdict.reason
+            self.proposal_counts.judged(block, reason, verdict.missing)
             if reason is None:
                 self._intake.want(verdict.missing, verdict.holders)
                 continue
@@ -472,6 +476,7 @@ class Node:
         )
         if block is not None:
             self._family.built(block)
+            self.proposal_counts.judged(block, "")
             self._see(self.chain.get(block.id))
         self.tell_engine(consensus.Built(build.view, block))
         return True
@@ -574,6 +579,7 @@ class Node:
         self.certified = (self.final_outcome, self.final_height)
         if not any(ancestor is entry for ancestor in self.chain.ancestry(self.head.entry)):
             self.move_head(entry, "the block is final")
+        self.proposal_counts.finalised(self.chain.root, entry)
         self.chain.advance(entry)
         self._followers.final(entry)
         self._family.finalised(entry)
@@ -631,6 +637,7 @@ class Node:
             match effect:
                 case consensus.Persist(records):
                     self._know_blocks(records)
+                    self.proposal_counts.persisted(records, self.parameters.view_timeout_ms)
                     self.out.put(Persist(records))
                 case consensus.SetTimer(at_ms):
                     self._engine_timer_ms = at_ms
