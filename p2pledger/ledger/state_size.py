@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from p2pledger import core
 from p2pledger.ledger.tables import PART_KEY_WIDTH, Table
 
-_ROW_OVERHEAD_BYTES: Final = 112
+_ROW_OVERHEAD_BYTES: Final = 76
 """What the tree adds to a row's key and value: a fork, the head of a leaf, and rounding."""
 
 

@@ -195,12 +195,12 @@ print(resident() - before)
 
 
 @pytest.mark.skipif("libasan" in os.environ.get("LD_PRELOAD", ""), reason="sanitizers need memory of their own")
-def test_a_million_holdings_with_their_accounts_fit_in_400_mb(compiled: ModuleType) -> None:
+def test_a_million_holdings_with_their_accounts_fit_in_340_mb(compiled: ModuleType) -> None:
     """Measured over a tenth of them, in a fresh process."""
     count = 100_000
     program = SIZE_OF_A_LARGE_STATE.replace("COUNT", str(count))
     told = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=120)
-    assert 250 < int(told.stdout) / count < 400
+    assert 200 < int(told.stdout) / count < 340
 
 
 def test_rules_judged_in_bulk(compiled: ModuleType) -> None:

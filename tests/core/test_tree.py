@@ -148,7 +148,10 @@ def test_histories_of_versions_against_dicts(history: list[Any]) -> None:
 
 
 def test_a_long_walk_with_wide_keys(compiled: ModuleType) -> None:
-    """Both implementations side by side, many branches, keys of all widths, among them neighbours in the last bit."""
+    """Both implementations side by side, many branches, keys of all widths, among them neighbours in the last bit.
+
+    Values lie on both sides of the size from which a leaf keeps its hash.
+    """
     rng = random.Random(11)
     widths = {1: 1, 2: 2, 5: 48, 63: 128}
     versions = [(compiled.empty_state(widths), _reference.empty_state(widths))]
@@ -161,7 +164,7 @@ def test_a_long_walk_with_wide_keys(compiled: ModuleType) -> None:
             prefix = key[: rng.randrange(width + 1)]
             match rng.randrange(7):
                 case 0 | 1 | 2:
-                    value = rng.randbytes(rng.randrange(6))
+                    value = bytes([rng.randrange(2)]) * rng.choice((0, 1, 5, 254, 255, 256))
                     results = [branch.put(table, key, value) for branch in pair]
                 case 3:
                     results = [branch.delete(table, key) for branch in pair]
@@ -179,6 +182,9 @@ def test_a_long_walk_with_wide_keys(compiled: ModuleType) -> None:
         if rng.random() < 0.8:
             versions.append((pair[0].commit(), pair[1].commit()))
             assert versions[-1][0].root() == versions[-1][1].root()
+            for table in widths:
+                changes = [new.changes(old, table) for old, new in zip(versions[0], versions[-1], strict=True)]
+                assert changes[0] == changes[1]
         if len(versions) > 6:
             for version in versions.pop(rng.randrange(len(versions))):
                 version.release()

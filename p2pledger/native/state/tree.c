@@ -14,10 +14,13 @@
  * (release). A state on which p2l_state_hash was called last has all hashes: nobody writes to its nodes any more but
  * to their counts, so any number of threads may read it, branch from it and release it.
  *
- * Hashes. A node keeps its own hash, if `hashed` says so. It is missing only on paths that were written since the last
+ * Hashes. A fork keeps its own hash, if `hashed` says so. It is missing only on paths that were written since the last
  * p2l_state_hash (a large p2l_state_change hashes most of what it writes itself), where it is missing it is missing in all
  * nodes above, and such a node is always reachable from one branch only. Writing a path touches what hangs beside it in
  * any case, to count references: so that is where the hashes of the neighbours cost nothing.
+ *
+ * Leaves. Most rows are short, and a hash would add a third to them. So a small leaf keeps none: it is hashed again with
+ * the fork above it, and always counts as `hashed`. A large leaf keeps its hash like a fork, which bounds that extra work.
  *
  * Sizes. A fork that has its hash also knows the rows below it and their bytes, so the size of any prefix costs one path.
  *
@@ -33,17 +36,18 @@
 #include <stdlib.h>
 
 enum { LEAF = 0x8000 }; /* in `mark` of a leaf, together with the width of its key; a fork's mark is its bit */
+enum { LARGE = 255 };   /* in `extra` of a large leaf */
 
 struct p2l_node {
     _Atomic uint32_t references;
     uint16_t mark;
     uint8_t hashed;
-    uint8_t table; /* of a leaf; in a fork, bits 32 to 39 of below.bytes */
-    uint8_t hash[32];
+    uint8_t extra; /* in a leaf the size of its value, or LARGE; in a fork, bits 32 to 39 of below.bytes */
 };
 
 struct fork {
     struct p2l_node node;
+    uint8_t hash[32];
     struct p2l_node *child[2];
     union {
         struct {
@@ -53,10 +57,11 @@ struct fork {
     };
 };
 
-struct leaf {
+/* The key and then the value follow this head. The head of a small leaf is its node alone. */
+struct large_leaf {
     struct p2l_node node;
+    uint8_t hash[32];
     uint32_t value_size;
-    uint8_t bytes[]; /* the key, then the value */
 };
 
 struct p2l_state {
@@ -81,19 +86,42 @@ static inline struct fork *as_fork(const struct p2l_node *node)
     return (struct fork *)node;
 }
 
-static inline struct leaf *as_leaf(const struct p2l_node *node)
+static inline int is_small_leaf(const struct p2l_node *node)
 {
-    return (struct leaf *)node;
+    return is_leaf(node) && node->extra != LARGE;
 }
 
-static inline size_t leaf_width(const struct leaf *leaf)
+static inline size_t leaf_head_size(int is_large)
 {
-    return leaf->node.mark & ~(unsigned)LEAF;
+    return is_large ? sizeof(struct large_leaf) : sizeof(struct p2l_node);
 }
 
-static inline size_t leaf_size(size_t width, size_t value_size)
+static inline uint8_t *leaf_key(const struct p2l_node *leaf)
 {
-    return offsetof(struct leaf, bytes) + width + value_size;
+    return (uint8_t *)leaf + leaf_head_size(leaf->extra == LARGE);
+}
+
+static inline size_t leaf_width(const struct p2l_node *leaf)
+{
+    return leaf->mark & ~(unsigned)LEAF;
+}
+
+static inline struct p2l_span leaf_value(const struct p2l_node *leaf)
+{
+    size_t size = leaf->extra == LARGE ? ((const struct large_leaf *)leaf)->value_size : leaf->extra;
+    return (struct p2l_span){leaf_key(leaf) + leaf_width(leaf), size};
+}
+
+/* Bytes of the key and the value. */
+static inline size_t leaf_row_size(const struct p2l_node *leaf)
+{
+    return leaf_width(leaf) + leaf_value(leaf).size;
+}
+
+/* Of a fork or a large leaf. */
+static inline uint8_t *kept_hash(const struct p2l_node *node)
+{
+    return is_leaf(node) ? ((struct large_leaf *)node)->hash : as_fork(node)->hash;
 }
 
 /* Adds the rows and bytes of a leaf, or of a fork that has its hash. */
@@ -101,10 +129,10 @@ static inline void size_add(const struct p2l_node *node, uint64_t *rows, uint64_
 {
     if (is_leaf(node)) {
         *rows += 1;
-        *bytes += leaf_width(as_leaf(node)) + as_leaf(node)->value_size;
+        *bytes += leaf_row_size(node);
     } else {
         *rows += as_fork(node)->below.rows;
-        *bytes += (uint64_t)node->table << 32 | as_fork(node)->below.bytes;
+        *bytes += (uint64_t)node->extra << 32 | as_fork(node)->below.bytes;
     }
 }
 
@@ -115,31 +143,43 @@ static inline void fork_measure(struct fork *fork)
     size_add(fork->child[1], &rows, &bytes);
     fork->below.rows = (uint32_t)rows;
     fork->below.bytes = (uint32_t)bytes;
-    fork->node.table = (uint8_t)(bytes >> 32);
+    fork->node.extra = (uint8_t)(bytes >> 32);
 }
 
-static void node_free(struct p2l_store *store, struct p2l_node *node)
+static void leaf_free(struct p2l_store *store, struct p2l_node *leaf)
 {
-    p2l_store_put(store, node,
-              is_leaf(node) ? leaf_size(leaf_width(as_leaf(node)), as_leaf(node)->value_size) : sizeof(struct fork));
+    p2l_store_put(store, leaf, leaf_head_size(leaf->extra == LARGE) + leaf_row_size(leaf));
+}
+
+static struct p2l_node *leaf_make(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value,
+                                  size_t size, int is_large)
+{
+    size_t width = state->widths[table];
+    struct p2l_node *leaf = p2l_store_take(&state->store, leaf_head_size(is_large) + width + size);
+    if (leaf == NULL)
+        return NULL;
+    atomic_init(&leaf->references, 1);
+    leaf->mark = (uint16_t)(LEAF | width);
+    leaf->hashed = !is_large;
+    leaf->extra = is_large ? LARGE : (uint8_t)size;
+    if (is_large)
+        ((struct large_leaf *)leaf)->value_size = (uint32_t)size;
+    memcpy(leaf_key(leaf), key, width);
+    if (size > 0)
+        memcpy(leaf_key(leaf) + width, value, size);
+    return leaf;
 }
 
 static struct p2l_node *leaf_new(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value,
                                  size_t size)
 {
-    size_t width = state->widths[table];
-    struct leaf *leaf = p2l_store_take(&state->store, leaf_size(width, size));
-    if (leaf == NULL)
-        return NULL;
-    atomic_init(&leaf->node.references, 1);
-    leaf->node.mark = (uint16_t)(LEAF | width);
-    leaf->node.hashed = 0;
-    leaf->node.table = (uint8_t)table;
-    leaf->value_size = (uint32_t)size;
-    memcpy(leaf->bytes, key, width);
-    if (size > 0)
-        memcpy(leaf->bytes + width, value, size);
-    return &leaf->node;
+    return leaf_make(state, table, key, value, size, size >= LARGE);
+}
+
+static int leaf_has_value(const struct p2l_node *leaf, const uint8_t *value, size_t size)
+{
+    struct p2l_span own = leaf_value(leaf);
+    return own.size == size && (size == 0 || memcmp(own.data, value, size) == 0);
 }
 
 static inline void node_retain(struct p2l_node *node)
@@ -169,7 +209,7 @@ static void node_release(struct p2l_store *store, struct p2l_node *node)
     if (!node_unreferenced(node))
         return;
     if (is_leaf(node)) {
-        node_free(store, node);
+        leaf_free(store, node);
         return;
     }
     as_fork(node)->waiting = NULL;
@@ -194,7 +234,7 @@ static void node_release(struct p2l_store *store, struct p2l_node *node)
             if (!node_unreferenced(child))
                 continue;
             if (is_leaf(child)) {
-                node_free(store, child);
+                leaf_free(store, child);
                 continue;
             }
             as_fork(child)->waiting = waiting;
@@ -213,7 +253,7 @@ static struct fork *fork_copy(struct p2l_state *state, const struct fork *fork)
     atomic_init(&copy->node.references, 1);
     copy->node.mark = fork->node.mark;
     copy->node.hashed = 0;
-    copy->node.table = 0;
+    copy->node.extra = 0;
     memcpy(copy->child, fork->child, sizeof copy->child);
     return copy;
 }
@@ -258,24 +298,25 @@ static int first_difference(const uint8_t *one, const uint8_t *other, size_t wid
 }
 
 /* The leaf at which the path of the key ends. */
-static const struct leaf *nearest_leaf(const struct p2l_node *node, const uint8_t *key)
+static const struct p2l_node *nearest_leaf(const struct p2l_node *node, const uint8_t *key)
 {
     while (!is_leaf(node))
         node = as_fork(node)->child[key_bit(key, node->mark)];
-    return as_leaf(node);
+    return node;
 }
 
+/* Walks only the forks that were written since they were measured. */
 static uint64_t leaves_count(const struct p2l_node *top)
 {
     const struct p2l_node *waiting[P2L_DEPTH_MAX + 1];
     size_t depth = 0;
-    uint64_t count = 0;
+    uint64_t count = 0, bytes = 0;
     waiting[depth++] = top;
     while (depth > 0) {
         const struct p2l_node *node = waiting[--depth];
-        for (; !is_leaf(node); node = as_fork(node)->child[0])
+        for (; !is_leaf(node) && !node->hashed; node = as_fork(node)->child[0])
             waiting[depth++] = as_fork(node)->child[1];
-        count++;
+        size_add(node, &count, &bytes);
     }
     return count;
 }
@@ -328,36 +369,35 @@ uint64_t p2l_state_count(const struct p2l_state *state, unsigned table)
 
 int p2l_state_get(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_span *value)
 {
-    const struct leaf *leaf;
+    const struct p2l_node *leaf;
     size_t width = state->widths[table];
     if (state->tops[table] == NULL)
         return 0;
     leaf = nearest_leaf(state->tops[table], key);
-    if (memcmp(leaf->bytes, key, width) != 0)
+    if (memcmp(leaf_key(leaf), key, width) != 0)
         return 0;
-    value->data = leaf->bytes + width;
-    value->size = leaf->value_size;
+    *value = leaf_value(leaf);
     return 1;
 }
 
 /* The key is not there; `nearest` is the leaf at which its path ends. */
 static int insert(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size,
-                  const struct leaf *nearest)
+                  const struct p2l_node *nearest)
 {
-    int difference = first_difference(nearest->bytes, key, state->widths[table]), side;
+    int difference = first_difference(leaf_key(nearest), key, state->widths[table]), side;
     struct p2l_node **slot = &state->tops[table], *fresh = leaf_new(state, table, key, value, size);
     struct fork *fork = fresh == NULL ? NULL : p2l_store_take(&state->store, sizeof *fork);
 
     if (fork == NULL) {
         if (fresh != NULL)
-            node_free(&state->store, fresh);
+            leaf_free(&state->store, fresh);
         return P2L_NO_MEMORY;
     }
     while (!is_leaf(*slot) && (*slot)->mark < difference) {
         struct fork *own = fork_own(state, slot);
         if (own == NULL) {
             /* The copies made so far hold the same rows; only their hashes will be computed again. */
-            node_free(&state->store, fresh);
+            leaf_free(&state->store, fresh);
             p2l_store_put(&state->store, fork, sizeof *fork);
             return P2L_NO_MEMORY;
         }
@@ -367,7 +407,7 @@ static int insert(struct p2l_state *state, unsigned table, const uint8_t *key, c
     atomic_init(&fork->node.references, 1);
     fork->node.mark = (uint16_t)difference;
     fork->node.hashed = 0;
-    fork->node.table = 0;
+    fork->node.extra = 0;
     fork->child[side] = fresh;
     fork->child[!side] = *slot;
     *slot = &fork->node;
@@ -379,16 +419,15 @@ static int insert(struct p2l_state *state, unsigned table, const uint8_t *key, c
 static int leaf_change(struct p2l_state *state, unsigned table, struct p2l_node **slot, const uint8_t *value,
                        size_t size)
 {
-    struct leaf *leaf = as_leaf(*slot);
+    struct p2l_node *leaf = *slot, *fresh;
     size_t width = state->widths[table];
-    struct p2l_node *fresh;
-    if (leaf->value_size == size && !node_shared(*slot)) {
+    if (leaf_value(leaf).size == size && !node_shared(leaf)) {
         if (size > 0)
-            memcpy(leaf->bytes + width, value, size);
-        leaf->node.hashed = 0;
+            memcpy(leaf_key(leaf) + width, value, size);
+        leaf->hashed = leaf->extra != LARGE;
         return P2L_OK;
     }
-    fresh = leaf_new(state, table, leaf->bytes, value, size);
+    fresh = leaf_new(state, table, leaf_key(leaf), value, size);
     if (fresh == NULL)
         return P2L_NO_MEMORY;
     node_release(&state->store, *slot);
@@ -400,7 +439,7 @@ int p2l_state_put(struct p2l_state *state, unsigned table, const uint8_t *key, c
 {
     size_t width = state->widths[table];
     struct p2l_node **slot = &state->tops[table];
-    const struct leaf *nearest;
+    const struct p2l_node *nearest;
 
     if (*slot == NULL) {
         *slot = leaf_new(state, table, key, value, size);
@@ -410,9 +449,9 @@ int p2l_state_put(struct p2l_state *state, unsigned table, const uint8_t *key, c
         return P2L_OK;
     }
     nearest = nearest_leaf(*slot, key);
-    if (memcmp(nearest->bytes, key, width) != 0)
+    if (memcmp(leaf_key(nearest), key, width) != 0)
         return insert(state, table, key, value, size, nearest);
-    if (nearest->value_size == size && (size == 0 || memcmp(nearest->bytes + width, value, size) == 0))
+    if (leaf_has_value(nearest, value, size))
         return P2L_OK;
     while (!is_leaf(*slot)) {
         struct fork *own = fork_own(state, slot);
@@ -450,11 +489,11 @@ void p2l_state_search(const struct p2l_state *state, unsigned table, struct p2l_
         }
     }
     for (size_t i = 0; i < count; i++) {
-        const struct leaf *leaf = as_leaf(searches[i].node);
+        const struct p2l_node *leaf = searches[i].node;
         if (i + 8 < count)
             __builtin_prefetch((const uint8_t *)searches[i + 8].node + 64);
-        if (memcmp(leaf->bytes, searches[i].key, width) == 0)
-            searches[i].value = (struct p2l_span){leaf->bytes + width, leaf->value_size};
+        if (memcmp(leaf_key(leaf), searches[i].key, width) == 0)
+            searches[i].value = leaf_value(leaf);
     }
 }
 
@@ -509,7 +548,7 @@ static void retains_do(struct retains *retains)
     retains->count = 0;
 }
 
-/* What was written below one node, as it is hashed: leaves, and forks level by level from the top. If there is no room for
+/* What was written below one node, as it is hashed: large leaves, and forks level by level from the top. If there is no room for
  * all forks, or a neighbour of one has no hash itself, the forks are left to p2l_state_hash. */
 enum { SUBTREE = 256, TRAIL_FORKS = 20 * SUBTREE };
 struct trail {
@@ -520,8 +559,8 @@ struct trail {
     int broken;
 };
 
-static struct p2l_message leaf_message(struct p2l_node *node);
-static void forks_hash(struct p2l_node *const *forks, size_t count);
+static struct p2l_message leaf_message(struct p2l_node *leaf);
+static void forks_hash(struct p2l_node *const *forks, size_t count, unsigned table);
 
 static void trail_hash(struct trail *trail, unsigned table)
 {
@@ -531,7 +570,7 @@ static void trail_hash(struct trail *trail, unsigned table)
         return;
     trail->levels[trail->level_count] = trail->fork_count;
     for (size_t level = trail->level_count; level-- > 0;)
-        forks_hash(trail->forks + trail->levels[level], trail->levels[level + 1] - trail->levels[level]);
+        forks_hash(trail->forks + trail->levels[level], trail->levels[level + 1] - trail->levels[level], table);
 }
 
 /* All paths go down together, level by level, so every fork is met and copied once, and what comes next can be asked
@@ -596,13 +635,13 @@ static int walk_down(struct walk *walk, uint32_t most)
                     if (leaf_change(state, walk->table, slot, change->value, change->size) != P2L_OK)
                         break;
                 } else {
-                    const uint8_t *key = as_leaf(here->node)->bytes; /* that of the change, but near */
+                    const uint8_t *key = leaf_key(here->node); /* that of the change, but near */
                     struct p2l_node *fresh = leaf_new(state, walk->table, key, change->value, change->size);
                     if (fresh == NULL)
                         break;
                     *slot = fresh;
                 }
-                if (trail != NULL)
+                if (trail != NULL && !(*slot)->hashed)
                     trail->leaves[trail->leaf_count++] = leaf_message(*slot);
                 continue;
             }
@@ -815,7 +854,7 @@ static const struct p2l_node *prefix_subtree(const struct p2l_state *state, unsi
         node = as_fork(node)->child[key_bit(prefix, node->mark)];
     for (leaf = node; leaf != NULL && !is_leaf(leaf); leaf = as_fork(leaf)->child[0])
         ;
-    return leaf != NULL && (size == 0 || memcmp(as_leaf(leaf)->bytes, prefix, size) == 0) ? node : NULL;
+    return leaf != NULL && (size == 0 || memcmp(leaf_key(leaf), prefix, size) == 0) ? node : NULL;
 }
 
 int p2l_state_delete_prefix(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
@@ -851,9 +890,9 @@ int p2l_state_delete_below(struct p2l_state *state, unsigned table, const uint8_
         memcpy(bound, prefix, size);
     while (least != NULL && !is_leaf(least))
         least = as_fork(least)->child[0];
-    if (least == NULL || memcmp(as_leaf(least)->bytes, bound, width) >= 0)
+    if (least == NULL || memcmp(leaf_key(least), bound, width) >= 0)
         return P2L_OK;
-    difference = first_difference(nearest_leaf(*slot, bound)->bytes, bound, width);
+    difference = first_difference(leaf_key(nearest_leaf(*slot, bound)), bound, width);
     while (!is_leaf(*slot) && (difference < 0 || (*slot)->mark < difference)) {
         struct fork *own = fork_own(state, slot);
         if (own == NULL) {
@@ -907,8 +946,35 @@ static void fork_hash(uint16_t bit, const uint8_t left[32], const uint8_t right[
     p2l_sha256_final(&hash, out);
 }
 
-/* What is missing is found from the top down, level by level, and computed from the bottom up: leaves as they are found,
- * then the forks of each level side by side. */
+static void leaf_hash_own(const struct p2l_node *leaf, unsigned table, uint8_t out[32])
+{
+    struct p2l_span value = leaf_value(leaf);
+    leaf_hash((uint8_t)table, leaf_key(leaf), leaf_width(leaf), value.data, value.size, out);
+}
+
+/* The hash of a node that counts as `hashed`. */
+static void node_hash(const struct p2l_node *node, unsigned table, uint8_t out[32])
+{
+    if (is_small_leaf(node))
+        leaf_hash_own(node, table, out);
+    else
+        memcpy(out, kept_hash(node), 32);
+}
+
+/* Whether two nodes that count as `hashed` hold the same rows. */
+static int nodes_equal(const struct p2l_node *one, const struct p2l_node *other)
+{
+    if (one == other)
+        return 1;
+    if (one->mark != other->mark || one->extra != other->extra)
+        return 0;
+    if (is_small_leaf(one))
+        return memcmp(leaf_key(one), leaf_key(other), leaf_row_size(one)) == 0;
+    return memcmp(kept_hash(one), kept_hash(other), 32) == 0;
+}
+
+/* What is missing is found from the top down, level by level, and computed from the bottom up: large leaves as they are
+ * found, then the forks of each level side by side. */
 struct gaps {
     struct p2l_node **list; /* level by level; NULL for a leaf whose hash is there or on its way */
     size_t count, capacity;
@@ -928,37 +994,52 @@ static int gaps_add(struct gaps *gaps, struct p2l_node *node)
     return 1;
 }
 
-/* Hashes forks whose children have their hashes; NULL in the list is nothing. */
-static void forks_hash(struct p2l_node *const *forks, size_t count)
+/* Hashes forks whose children count as `hashed`, and with them their small leaves; NULL in the list is nothing. */
+static void forks_hash(struct p2l_node *const *forks, size_t count, unsigned table)
 {
     enum { AHEAD = 12, SOME = 128 };
+    const uint8_t tag[2] = {0x02, (uint8_t)table};
     struct p2l_pair pairs[SOME];
-    size_t some = 0;
-    for (size_t i = 0; i < count; i++) {
-        struct fork *fork = as_fork(forks[i]);
-        if (i + AHEAD < count && forks[i + AHEAD] != NULL) {
-            __builtin_prefetch(as_fork(forks[i + AHEAD])->child[0]->hash);
-            __builtin_prefetch(as_fork(forks[i + AHEAD])->child[1]->hash);
+    struct p2l_message leaves[2 * SOME];
+    uint8_t leaf_hashes[2 * SOME][32];
+    for (size_t i = 0; i < count;) {
+        size_t some = 0, leaf_count = 0;
+        for (; i < count && some < SOME; i++) {
+            struct fork *fork = as_fork(forks[i]);
+            uint8_t *hashes[2];
+            if (i + AHEAD < count && forks[i + AHEAD] != NULL) {
+                __builtin_prefetch(as_fork(forks[i + AHEAD])->child[0]);
+                __builtin_prefetch(as_fork(forks[i + AHEAD])->child[1]);
+            }
+            if (fork == NULL)
+                continue;
+            for (int side = 0; side < 2; side++) {
+                const struct p2l_node *child = fork->child[side];
+                if (is_small_leaf(child)) {
+                    size_t size = leaf_row_size(child);
+                    for (size_t at = 0; at < size; at += P2L_LINE)
+                        __builtin_prefetch(leaf_key(child) + size - 1 - at);
+                    hashes[side] = leaf_hashes[leaf_count];
+                    leaves[leaf_count++] = (struct p2l_message){leaf_key(child), size, hashes[side]};
+                } else {
+                    hashes[side] = kept_hash(child);
+                }
+            }
+            pairs[some++] = (struct p2l_pair){hashes[0], hashes[1], fork->hash, 0x030000u | fork->node.mark};
+            fork_measure(fork);
+            fork->node.hashed = 1;
         }
-        if (fork == NULL)
-            continue;
-        pairs[some++] = (struct p2l_pair){fork->child[0]->hash, fork->child[1]->hash, fork->node.hash,
-                                          0x030000u | fork->node.mark};
-        fork_measure(fork);
-        fork->node.hashed = 1;
-        if (some == SOME) {
-            p2l_sha256_nodes(pairs, some, 3);
-            some = 0;
-        }
+        if (leaf_count > 0)
+            p2l_sha256_messages(tag, 2, leaves, leaf_count);
+        p2l_sha256_nodes(pairs, some, 3);
     }
-    p2l_sha256_nodes(pairs, some, 3);
 }
 
-static struct p2l_message leaf_message(struct p2l_node *node)
+/* For a large leaf. */
+static struct p2l_message leaf_message(struct p2l_node *leaf)
 {
-    struct leaf *leaf = as_leaf(node);
-    node->hashed = 1;
-    return (struct p2l_message){leaf->bytes, leaf_width(leaf) + leaf->value_size, node->hash};
+    leaf->hashed = 1;
+    return (struct p2l_message){leaf_key(leaf), leaf_row_size(leaf), kept_hash(leaf)};
 }
 
 /* Fills all gaps from the top on. 0: no memory for the list of gaps; leaves may have got theirs. */
@@ -1001,13 +1082,13 @@ static int gaps_fill(struct p2l_node *top, unsigned table)
     }
     p2l_sha256_messages(tag, 2, messages, leaves);
     for (; enough && depth > 0; depth--)
-        forks_hash(gaps.list + levels[depth - 1], levels[depth] - levels[depth - 1]);
+        forks_hash(gaps.list + levels[depth - 1], levels[depth] - levels[depth - 1], table);
     free(gaps.list);
     return enough;
 }
 
 /* The same one by one, for when there is no memory for a list. */
-static void gaps_fill_one_by_one(struct p2l_node *top)
+static void gaps_fill_one_by_one(struct p2l_node *top, unsigned table)
 {
     struct p2l_node *waiting[P2L_DEPTH_MAX + 1];
     size_t depth = 0;
@@ -1015,17 +1096,14 @@ static void gaps_fill_one_by_one(struct p2l_node *top)
     while (depth > 0) {
         struct p2l_node *node = waiting[depth - 1];
         if (is_leaf(node)) {
-            struct leaf *leaf = as_leaf(node);
-            size_t width = leaf_width(leaf);
-            leaf_hash(node->table, leaf->bytes, width, leaf->bytes + width, leaf->value_size, node->hash);
+            leaf_hash_own(node, table, kept_hash(node));
         } else {
             struct p2l_node **child = as_fork(node)->child;
             if (!child[0]->hashed || !child[1]->hashed) {
                 waiting[depth++] = child[child[0]->hashed];
                 continue;
             }
-            fork_hash(node->mark, child[0]->hash, child[1]->hash, node->hash);
-            fork_measure(as_fork(node));
+            forks_hash(&node, 1, table);
         }
         node->hashed = 1;
         depth--;
@@ -1056,7 +1134,7 @@ void p2l_state_hash(struct p2l_state *state)
     for (unsigned table = 0; table < P2L_TABLES; table++) {
         struct p2l_node *top = state->tops[table];
         if (top != NULL && !top->hashed && !gaps_fill(top, table))
-            gaps_fill_one_by_one(top);
+            gaps_fill_one_by_one(top, table);
     }
     summit_update(state);
     p2l_store_empty(&state->store);
@@ -1067,13 +1145,13 @@ void p2l_state_table_root(const struct p2l_state *state, unsigned table, uint8_t
     if (state->tops[table] == NULL)
         memset(root, 0, 32);
     else
-        memcpy(root, state->tops[table]->hash, 32);
+        node_hash(state->tops[table], table, root);
 }
 
 int p2l_state_differs(const struct p2l_state *one, const struct p2l_state *other, unsigned table)
 {
     const struct p2l_node *top = one->tops[table], *other_top = other->tops[table];
-    return top != other_top && (top == NULL || other_top == NULL || memcmp(top->hash, other_top->hash, 32) != 0);
+    return top != other_top && (top == NULL || other_top == NULL || !nodes_equal(top, other_top));
 }
 
 void p2l_state_root(const struct p2l_state *state, uint8_t root[32])
@@ -1090,7 +1168,7 @@ void p2l_state_size(const struct p2l_state *state, unsigned table, const uint8_t
         size_add(subtree, rows, bytes);
 }
 
-/* Each subtree left of the last key's path becomes one leaf with its hash and one of its keys. A greater key that is led
+/* Each subtree left of the last key's path becomes one large leaf with its hash and one of its keys. A greater key that is led
  * there differs from all of its keys in the same bit, so it is inserted where it would have been. */
 int p2l_state_hollow(struct p2l_state *state, unsigned table)
 {
@@ -1102,14 +1180,14 @@ int p2l_state_hollow(struct p2l_state *state, unsigned table)
             return P2L_NO_MEMORY;
         slot = &fork->child[1];
         left = fork->child[0];
-        if (is_leaf(left) && as_leaf(left)->value_size == 0)
+        if (is_leaf(left) && leaf_value(left).size == 0)
             continue;
         for (first = left; !is_leaf(first);)
             first = as_fork(first)->child[0];
-        stub = leaf_new(state, table, as_leaf(first)->bytes, NULL, 0);
+        stub = leaf_make(state, table, leaf_key(first), NULL, 0, 1);
         if (stub == NULL)
             return P2L_NO_MEMORY;
-        memcpy(stub->hash, left->hash, 32);
+        node_hash(left, table, kept_hash(stub));
         stub->hashed = 1;
         fork->child[0] = stub;
         node_release(&state->store, left);
@@ -1133,16 +1211,15 @@ void p2l_state_prove(const struct p2l_state *state, unsigned table, const uint8_
         return;
     for (; !is_leaf(node); node = as_fork(node)->child[key_bit(key, node->mark)])
         proof->path_count++;
-    proof->leaf_key.data = as_leaf(node)->bytes;
+    proof->leaf_key.data = leaf_key(node);
     proof->leaf_key.size = width;
-    proof->leaf_value.data = as_leaf(node)->bytes + width;
-    proof->leaf_value.size = as_leaf(node)->value_size;
+    proof->leaf_value = leaf_value(node);
     /* The path is told from the leaf upwards. */
     node = state->tops[table];
     for (size_t i = proof->path_count; i > 0; i--) {
         int side = key_bit(key, node->mark);
         proof->bits[i - 1] = node->mark;
-        memcpy(proof->siblings[i - 1], as_fork(node)->child[!side]->hash, 32);
+        node_hash(as_fork(node)->child[!side], table, proof->siblings[i - 1]);
         node = as_fork(node)->child[side];
     }
 }
@@ -1151,21 +1228,21 @@ int p2l_state_verify(const uint8_t root[32], unsigned table, struct p2l_span key
                      const struct p2l_proof *proof)
 {
     uint8_t running[32];
-    struct p2l_span leaf_key = proof->leaf_key, leaf_value = proof->leaf_value;
-    if (leaf_key.data == NULL) {
+    struct p2l_span found_key = proof->leaf_key, found_value = proof->leaf_value;
+    if (found_key.data == NULL) {
         if (proof->path_count > 0 || value.data != NULL)
             return 0;
         memset(running, 0, 32);
     } else {
         unsigned below = (unsigned)(8 * key.size);
         int same;
-        if (key.size < 1 || key.size > P2L_KEY_WIDTH_MAX || leaf_key.size != key.size)
+        if (key.size < 1 || key.size > P2L_KEY_WIDTH_MAX || found_key.size != key.size)
             return 0;
-        same = memcmp(leaf_key.data, key.data, key.size) == 0;
-        leaf_hash((uint8_t)table, leaf_key.data, leaf_key.size, leaf_value.data, leaf_value.size, running);
+        same = memcmp(found_key.data, key.data, key.size) == 0;
+        leaf_hash((uint8_t)table, found_key.data, found_key.size, found_value.data, found_value.size, running);
         for (size_t i = 0; i < proof->path_count; i++) {
             unsigned bit = proof->bits[i];
-            if (bit >= below || key_bit(key.data, bit) != key_bit(leaf_key.data, bit))
+            if (bit >= below || key_bit(key.data, bit) != key_bit(found_key.data, bit))
                 return 0;
             below = bit;
             if (key_bit(key.data, bit))
@@ -1174,8 +1251,8 @@ int p2l_state_verify(const uint8_t root[32], unsigned table, struct p2l_span key
                 fork_hash((uint16_t)bit, running, proof->siblings[i], running);
         }
         if (value.data == NULL ? same
-                               : !same || value.size != leaf_value.size ||
-                                     memcmp(value.data, leaf_value.data, value.size) != 0)
+                               : !same || value.size != found_value.size ||
+                                     memcmp(value.data, found_value.data, value.size) != 0)
             return 0;
     }
     p2l_merkle_leaf(running, 32, running);
@@ -1195,7 +1272,7 @@ const uint8_t *p2l_state_last_key(const struct p2l_state *state, unsigned table)
     const struct p2l_node *node = state->tops[table];
     while (node != NULL && !is_leaf(node))
         node = as_fork(node)->child[1];
-    return node == NULL ? NULL : as_leaf(node)->bytes;
+    return node == NULL ? NULL : leaf_key(node);
 }
 
 void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, unsigned table,
@@ -1216,7 +1293,7 @@ void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, u
     }
     /* Keep of every fork on the path of `after` what lies right of it; then judge the subtree at which `after`
      * leaves the tree: all its keys are above it or all below it. */
-    difference = first_difference(nearest_leaf(node, after)->bytes, after, state->widths[table]);
+    difference = first_difference(leaf_key(nearest_leaf(node, after)), after, state->widths[table]);
     while (!is_leaf(node) && (difference < 0 || node->mark < difference)) {
         int right = key_bit(after, node->mark);
         if (!right)
@@ -1237,10 +1314,9 @@ int p2l_cursor_next(struct p2l_cursor *cursor, struct p2l_span *key, struct p2l_
         __builtin_prefetch(as_fork(node)->child[1]);
         cursor->waiting[cursor->depth++] = as_fork(node)->child[1];
     }
-    key->data = as_leaf(node)->bytes;
-    key->size = leaf_width(as_leaf(node));
-    value->data = key->data + key->size;
-    value->size = as_leaf(node)->value_size;
+    key->data = leaf_key(node);
+    key->size = leaf_width(node);
+    *value = leaf_value(node);
     return 1;
 }
 
@@ -1258,7 +1334,7 @@ static struct p2l_span cursor_take(struct p2l_cursor *cursor, struct p2l_span *k
     return value;
 }
 
-/* Both cursors hold what is left of their trees as subtrees in order. Two next ones that have the same hash are passed over;
+/* Both cursors hold what is left of their trees as subtrees in order. Two next ones that are equal are passed over;
  * else the one that may hold more is opened, until both are leaves. What was opened only because the other tree has a row
  * more before it is met again piece by piece: a path for each difference. */
 int p2l_cursors_differ(struct p2l_cursor *before, struct p2l_cursor *after, struct p2l_span *key, struct p2l_span *was,
@@ -1268,7 +1344,7 @@ int p2l_cursors_differ(struct p2l_cursor *before, struct p2l_cursor *after, stru
     while (before->depth > 0 && after->depth > 0) {
         const struct p2l_node *old = before->waiting[before->depth - 1], *new = after->waiting[after->depth - 1];
         int order;
-        if (old == new || memcmp(old->hash, new->hash, 32) == 0) {
+        if (nodes_equal(old, new)) {
             before->depth--;
             after->depth--;
         } else if (!is_leaf(old) && (is_leaf(new) || old->mark <= new->mark)) {
@@ -1276,7 +1352,7 @@ int p2l_cursors_differ(struct p2l_cursor *before, struct p2l_cursor *after, stru
         } else if (!is_leaf(new)) {
             cursor_open_top(after);
         } else {
-            order = memcmp(as_leaf(old)->bytes, as_leaf(new)->bytes, leaf_width(as_leaf(old)));
+            order = memcmp(leaf_key(old), leaf_key(new), leaf_width(old));
             if (order <= 0)
                 *was = cursor_take(before, key);
             if (order >= 0)

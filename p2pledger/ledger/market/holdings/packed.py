@@ -1,6 +1,6 @@
 """Sorted sets of small entries, packed into shared rows.
 
-A row of the state costs about 110 bytes beyond its key and value, so millions of small entries share *pages*. An entry
+A row of the state costs about 80 bytes beyond its key and value, so millions of small entries share *pages*. An entry
 is a key and a value of fixed widths. A page's row key is
 
     kind | group | bound | 01 | zeros
