@@ -26,12 +26,19 @@ MAX_CHUNK_BYTES: Final = 917_504
 
 
 def export_chunks(version: core.Version, *, chunk_bytes: int = CHUNK_BYTES) -> Iterator[bytes]:
-    """The stream of a version. A chunk stays within ``chunk_bytes`` unless a single row exceeds it."""
+    """The stream of a version. A chunk stays within ``chunk_bytes`` unless a single row exceeds it.
+
+    The stream lets go of the rows that it has passed. If the caller keeps no reference to ``version``, the rows that
+    later blocks have replaced are freed piece by piece, and a slow reader keeps only the rest of them in memory.
+    """
     limit_bytes = min(max(chunk_bytes, 0), 2**32 - 1)
     for table in Table:
         after = None
         while (found := version.export_chunk(table, after, limit_bytes)) is not None:
             chunk, after = found
+            with version.branch() as rest:
+                rest.delete_below(table, after)
+                version = rest.commit()
             yield chunk
 
 

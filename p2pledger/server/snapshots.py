@@ -58,10 +58,13 @@ class Schedule:
 
     def written(self, state_bytes: int, cost_s: float) -> None:
         """A snapshot has ended, or failed, after ``cost_s`` of processor time."""
-        is_small = state_bytes <= _SMALL_BYTES
         self.since_s += cost_s
-        self.min_work_s = 0.0 if is_small else _WORK_PER_COST * cost_s
-        self.stretch = 1.0 if is_small else random.uniform(1.0, _MAX_STRETCH)
+        self.min_work_s = 0.0 if state_bytes <= _SMALL_BYTES else _WORK_PER_COST * cost_s
+        self.spread(state_bytes)
+
+    def spread(self, state_bytes: int) -> None:
+        """Put off the next snapshot of a large state at random."""
+        self.stretch = 1.0 if state_bytes <= _SMALL_BYTES else random.uniform(1.0, _MAX_STRETCH)
 
 
 @dataclass(slots=True)
@@ -82,7 +85,12 @@ class SnapshotWriter:
         return cls(snapshots, every, min(newest, final_height), journal)
 
     def is_due(self, peer: PeerFace) -> bool:
-        return not self.is_writing and self.schedule.is_due(peer.final_height - self.last_height, self.every)
+        heights, schedule = peer.final_height - self.last_height, self.schedule
+        if self.is_writing or not schedule.is_due(heights, self.every):
+            return False
+        if schedule.stretch == 1.0:  # The state may have become large, on all validators at the same height.
+            schedule.spread(_size_bytes(peer.final_version))
+        return schedule.is_due(heights, self.every)
 
     async def write(
         self,
@@ -94,14 +102,14 @@ class SnapshotWriter:
         if self.is_writing:
             return
         self.is_writing = True
-        # The thread takes the only reference: dropping an old version frees all that has changed since.
+        # The export takes the only reference: an old version keeps all rows that have been replaced since.
         height, held, block_id = peer.final_height, [peer.final_version], peer.status().final_block
         self.schedule.since_s = self.schedule.cpu_s()
         if stored is not None:
             await stored(height)
         began_s = trio.current_time()
         try:
-            cost_s = await trio.to_thread.run_sync(lambda: self._export(height, block_id, held.pop()))
+            cost_s = await trio.to_thread.run_sync(self._export, height, block_id, held)
             took_ms, cpu_ms = round(1_000 * (trio.current_time() - began_s)), round(1_000 * cost_s)
             self.journal.write("info", "snapshot", (("height", height), ("took_ms", took_ms), ("cpu_ms", cpu_ms)))
         except SnapshotFailed as error:  # Nothing is lost: the next start replays more.
@@ -111,16 +119,20 @@ class SnapshotWriter:
             await afterwards()
         self.is_writing = False
 
-    def _export(self, height: int, block_id: bytes, version: core.Version) -> float:
+    def _export(self, height: int, block_id: bytes, held: list[core.Version]) -> float:
         """Return the processor time that it took. A node that stops abandons a large snapshot."""
-        began_s = time.thread_time()
+        began_s, root, size_bytes = time.thread_time(), held[0].root(), _size_bytes(held[0])
         try:
-            chunks = paced(export_chunks(version), Pacer(trio.from_thread.check_cancelled))
-            self.snapshots.write(height, block_id, version.root(), chunks)
+            chunks = paced(export_chunks(held.pop()), Pacer(trio.from_thread.check_cancelled))
+            self.snapshots.write(height, block_id, root, chunks)
         finally:
             cost_s = time.thread_time() - began_s
-            self.schedule.written(sum(version.size(table)[1] for table in Table), cost_s)
+            self.schedule.written(size_bytes, cost_s)
         return cost_s
+
+
+def _size_bytes(version: core.Version) -> int:
+    return sum(version.size(table)[1] for table in Table)
 
 
 def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journal: Journal) -> Recovery:

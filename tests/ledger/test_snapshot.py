@@ -1,6 +1,7 @@
 """A state leaves as a stream of chunks and comes back with the same root, or not at all."""
 
 import random
+import weakref
 
 import pytest
 
@@ -32,6 +33,15 @@ def test_a_state_survives_the_round_trip(chunk_bytes: int) -> None:
     assert list(verified_chunks(chunks, root=version.root())) == chunks
     for table in Table:
         assert list(rows(copy, table)) == list(rows(version, table))
+
+
+def test_an_export_does_not_keep_its_version_alive() -> None:
+    held = [crowded(600).version.branch().commit()]
+    root, version = held[0].root(), weakref.ref(held[0])
+    chunks = export_chunks(held.pop(), chunk_bytes=4_096)
+    first = next(chunks)
+    assert version() is None
+    assert import_chunks([first, *chunks], root=root).root() == root
 
 
 def test_chunks_are_bounded_and_depend_on_the_contents_only() -> None:

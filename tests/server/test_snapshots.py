@@ -1,9 +1,13 @@
 """When snapshots are due, and how their work is spread out."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from p2pledger import core
+from p2pledger.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.server.pacing import Pacer
-from p2pledger.server.snapshots import Schedule
+from p2pledger.server.snapshots import Schedule, SnapshotWriter
 
 GIB = 2**30
 
@@ -44,6 +48,19 @@ def test_snapshots_of_a_large_state_take_a_small_share_and_bound_the_replay(cost
             cpu.used_s += cost_s
             schedule.written(GIB, cost_s)
     assert 19.9 * cost_s < min(works_s) < max(works_s) < 30.2 * cost_s
+
+
+def test_validators_write_their_first_large_snapshot_at_different_heights() -> None:
+    branch = core.empty_state(KEY_WIDTHS).branch()
+    for number in range(80):
+        branch.put(Table.OFFERS, bytes([number]) * 32, bytes(65_536))
+    version, due = branch.commit(), set()
+    for _ in range(8):
+        writer = SnapshotWriter(None, 2_000, 0, None, schedule=Schedule(Processor()))
+        peers = (SimpleNamespace(final_height=height, final_version=version) for height in range(3_001))
+        due.add(next(filter(writer.is_due, peers)).final_height)
+    assert len(due) > 4
+    assert min(due) >= 2_000
 
 
 def test_long_work_sleeps_four_times_as_long_as_it_computes_and_short_work_never() -> None:
