@@ -32,6 +32,8 @@ __all__ = ["SWITCH_S", "main"]
 
 _PR_SET_PDEATHSIG: Final = 1
 """Number of the option of prctl(2) that asks for a signal when the parent dies."""
+_M_ARENA_MAX: Final = -8
+"""The option of mallopt(3) that limits the heaps of glibc."""
 SWITCH_S: Final = 0.001
 """Time for which the stepping task keeps the interpreter while the thread of the disk wants it: votes wait for that
 one."""
@@ -43,6 +45,10 @@ def prepare_process() -> None:
     """Adjust a process that runs one node and nothing else."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # A closed terminal, or log rotation, which the log notices.
     raise_open_files()
+    # Long rows come from malloc. With a heap for each thread, the thread that executes could not reuse the memory of
+    # rows that another had imported or written.
+    if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
+        mallopt(_M_ARENA_MAX, 1)
     sys.setswitchinterval(SWITCH_S)
     timer = threading.Timer(_SETTLED_S, collapse_heap)
     timer.daemon = True
