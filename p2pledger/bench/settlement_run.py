@@ -33,7 +33,7 @@ from p2pledger.bench.netting import NettingDesk
 from p2pledger.bench.priority import ahead_of_others
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.propagation import BlockTimes, block_times
-from p2pledger.bench.stages import Breakdown, RecordingSession, Submissions, find_journeys, read_breakdown
+from p2pledger.bench.stages import Breakdown, Recorder, RecordingSession, find_journeys, read_breakdown
 from p2pledger.bench.tally import Tally
 from p2pledger.bench.venue import VENUE
 from p2pledger.bench.workloads import BROKERS, CREDIT, NETTING, THOUSAND_LEG, workload
@@ -47,7 +47,7 @@ from p2pledger.load.arrivals import Arrivals
 from p2pledger.load.books import Books
 from p2pledger.load.chain import UNREACHABLE, wait_agreement
 from p2pledger.load.cluster_queries import holdings_of, look_up, open_world, supply_of
-from p2pledger.load.generator import Generator, Load, Session, percentile
+from p2pledger.load.generator import Flight, Generator, Session, percentile
 from p2pledger.load.orders import Order, OrderDesk
 from p2pledger.load.session import ClientSession
 from p2pledger.load.spool import Spool
@@ -291,18 +291,14 @@ async def _run_on(
             spool = stack.enter_context(closing(Spool(orders, count, cluster.directory)))
             await spool.prepare(plan.seconds * (1 - _IN_MEMORY / count), ahead=_IN_MEMORY)
             orders = spool
-        submissions: Submissions = []
-        # Stages are drawn from the record of every order, which grows with the run.
-        make = (
-            partial(Load, moments=plan.moments())
-            if plan.stages
-            else partial(Generator, moments=_moments(plan), count=count)
-        )
-        load: Generator = make(
-            orders,
+        recorder = Recorder(count) if plan.stages else None
+        load = Generator(
+            orders if recorder is None else recorder.watch(orders),
+            moments=_moments(plan),
+            count=count,
             nodes=len(cluster.nodes),
             gateways=plan.gateways,
-            connect=lambda index: _gateway(cluster, index, submissions if plan.stages else None),
+            connect=lambda index: _gateway(cluster, index, recorder),
             patience_s=plan.limit_s,
             signed_ahead=_IN_MEMORY,
             slot_s=_SLOT_S,
@@ -311,7 +307,13 @@ async def _run_on(
         )
         books, tally = Books(source.world), Tally(plan.warmup_s, plan.seconds, plan.limit_s)
         waits = _Waits(cluster.genesis, load, plan.warmup_s)
-        load.on_final, load.on_ended, load.on_lag = partial(_enter, books, venue), tally.add, tally.add_lag
+
+        def on_ended(flight: Flight, code: int, ended_s: float) -> None:
+            tally.add(flight, code, ended_s)
+            if recorder is not None:
+                recorder.ended(flight, code, ended_s)
+
+        load.on_final, load.on_ended, load.on_lag = partial(_enter, books, venue), on_ended, tally.add_lag
         if plan.engine in ("dpos", "poa"):
             tally.on_wait = waits.add
         await load.sign_ahead()
@@ -339,9 +341,11 @@ async def _run_on(
             waits.add(flight.due_s, flight.due_s + plan.limit_s)
         nullified = await _failed(cluster, waits, height + 1, last_height)
         journeys = []
-        if isinstance(load, Load) and not faults:
+        if recorder is not None and not faults:
             async with cluster.connect(oversees=True) as client:
-                journeys = await find_journeys(client, load, submissions, warmup_s=plan.warmup_s, limit_s=plan.limit_s)
+                journeys = await find_journeys(
+                    client, recorder, opened_s=load.started_s, warmup_s=plan.warmup_s, limit_s=plan.limit_s
+                )
         opened_us = clock_us() - round(1_000_000 * (trio.current_time() - load.started_s))
         weights = {seat.name: seat.weight for seat in cluster.genesis.validators}
     # The nodes have ended: their traces are whole.
@@ -383,10 +387,10 @@ class _Waits:
 
 
 @asynccontextmanager
-async def _gateway(cluster: Cluster, index: int, submissions: Submissions | None) -> AsyncIterator[Session]:
+async def _gateway(cluster: Cluster, index: int, recorder: Recorder | None) -> AsyncIterator[Session]:
     async with cluster.connect(BROKERS[index % len(BROKERS)], cluster.nodes[index]) as client:
         session = ClientSession(client, client.settlements())
-        yield session if submissions is None else RecordingSession(session, cluster.nodes[index], submissions)
+        yield session if recorder is None else RecordingSession(session, cluster.nodes[index], recorder)
 
 
 async def _sample(

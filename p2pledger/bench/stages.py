@@ -14,11 +14,12 @@ own: it delays the proposal if the leader lacks the batch, and the votes if the 
 
 Percentiles of stages do not add up, so the figures are means over two groups of settled trades: those whose latency is
 near the median, and those near the 99th percentile. Only these trades are looked up, after the window has closed.
+A long run draws them from every n-th order, so that its memory does not grow.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, pairwise
 from math import ceil, floor
@@ -29,7 +30,8 @@ import trio
 
 from p2pledger.api.client import Client
 from p2pledger.cluster.consortium import node_directory
-from p2pledger.load.generator import Load, Outcome, Session
+from p2pledger.load.generator import Flight, Outcome, Session
+from p2pledger.load.orders import Order
 from p2pledger.network.tracing import Timelines
 from p2pledger.node.effects import Stage
 from p2pledger.primitives.chain.blocks import Block
@@ -40,23 +42,57 @@ STAGES: Final = ("send", "batch", "propose", "vote", "execute", "finalise", "not
 GROUPS: Final[Mapping[str, tuple[float, float]]] = {"p50": (0.45, 0.55), "p99": (0.985, 0.995)}
 """The ranks by latency from which each group is drawn."""
 _MAX_GROUP_SIZE: Final = 100
+_MAX_RECORDED: Final = 30_000
 
-Submissions = list[tuple[float, str, Sequence[bytes]]]
-"""Each message of the generator: when it was sent on Trio's clock, to which node, and its transactions."""
 Breakdown = dict[str, dict[str, float]]
 """For each group its number of ``trades``, and the mean of each stage: ``send_ms`` and so on."""
 
 
-class RecordingSession:
-    """A session that notes each message in ``submissions``, at no cost for each trade."""
+@dataclass(slots=True)
+class _Record:
+    """``sent_s`` is the first submission on Trio's clock, and ``node`` the receiver of the last."""
 
-    def __init__(self, session: Session, node: str, submissions: Submissions) -> None:
+    sent_s: float | None = None
+    node: str = ""
+    due_s: float = 0.0
+    latency_s: float | None = None
+    height: int = 0
+
+
+class Recorder:
+    """Keeps the times of at most 30,000 evenly spaced orders out of ``count``, by their transaction's bytes."""
+
+    def __init__(self, count: int) -> None:
+        self._stride = max(1, ceil(count / _MAX_RECORDED))
+        self.records: dict[bytes, _Record] = {}
+
+    def watch(self, orders: Iterable[Order]) -> Iterator[Order]:
+        for number, order in enumerate(orders):
+            if number % self._stride == 0:
+                self.records[order.data] = _Record()
+            yield order
+
+    def sent(self, transactions: Iterable[bytes], node: str) -> None:
+        for record in filter(None, map(self.records.get, transactions)):
+            record.node = node
+            if record.sent_s is None:
+                record.sent_s = trio.current_time()
+
+    def ended(self, flight: Flight, code: int, ended_s: float) -> None:
+        if not code and (record := self.records.get(flight.order.data)):
+            record.due_s, record.latency_s, record.height = flight.due_s, ended_s - flight.due_s, flight.height or 0
+
+
+class RecordingSession:
+    """A session that reports each message to a recorder."""
+
+    def __init__(self, session: Session, node: str, recorder: Recorder) -> None:
         self._session = session
         self._node = node
-        self._submissions = submissions
+        self._recorder = recorder
 
     async def submit(self, transactions: Sequence[bytes]) -> tuple[Sequence[int], int]:
-        self._submissions.append((trio.current_time(), self._node, transactions))
+        self._recorder.sent(transactions, self._node)
         return await self._session.submit(transactions)
 
     async def next_outcomes(self) -> Sequence[Outcome]:
@@ -87,32 +123,31 @@ def sample(latencies_s: Mapping[int, float]) -> list[tuple[str, int]]:
 
 
 async def find_journeys(
-    client: Client, load: Load, submissions: Submissions, *, warmup_s: float, limit_s: float
+    client: Client, recorder: Recorder, *, opened_s: float, warmup_s: float, limit_s: float
 ) -> list[Journey]:
     """Look up the batch and the block of a sample of the trades that were due after the warm-up and settled in time."""
-    chosen = sample({at: s for at, s in load.latencies_s.items() if load.moments[at] >= warmup_s and s <= limit_s})
-    wanted = {load.orders[number].data for _, number in chosen}
-    first_sent_s: dict[bytes, float] = {}
-    last_node: dict[bytes, str] = {}
-    for sent_s, node, transactions in submissions:
-        for data in wanted.intersection(transactions):
-            first_sent_s.setdefault(data, sent_s)
-            last_node[data] = node
+    records = list(recorder.records.items())
+    latencies_s = {
+        at: record.latency_s
+        for at, (_, record) in enumerate(records)
+        if record.latency_s is not None and record.latency_s <= limit_s and record.due_s >= warmup_s
+    }
     offset_us = clock_us() - round(1e6 * trio.current_time())
     by_height: dict[int, list[tuple[str, int]]] = {}
-    for group, number in chosen:
-        by_height.setdefault(load.heights[number], []).append((group, number))
+    for group, number in sample(latencies_s):
+        by_height.setdefault(records[number][1].height, []).append((group, number))
     journeys = []
     for height, members in by_height.items():
         block = Block.decode((await client.block(height)).block)
         batches = {digest: await client.batch(digest) for digest in block.digests}
         for group, number in members:
-            data, due_s = load.orders[number].data, load.due_s(number)
+            data, record = records[number]
             digest = next((digest for digest, batch in batches.items() if data in batch), None)
-            if digest is not None and data in last_node:
-                times_s = (due_s, first_sent_s[data], due_s + load.latencies_s[number])
+            if digest is not None and record.sent_s is not None:
+                due_s = opened_s + record.due_s
+                times_s = (due_s, record.sent_s, due_s + latencies_s[number])
                 times_us = (offset_us + round(1e6 * time_s) for time_s in times_s)
-                journeys.append(Journey(group, last_node[data], digest, block.id, *times_us))
+                journeys.append(Journey(group, record.node, digest, block.id, *times_us))
     return journeys
 
 

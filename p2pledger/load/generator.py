@@ -163,6 +163,8 @@ class Flight:
     due_s: float
     gateway: _Gateway | None = None
     is_given_up: bool = False
+    height: int | None = None
+    """Of its block, once it is final."""
 
 
 class _Gateway:
@@ -185,9 +187,10 @@ class _Gateway:
 class Generator:
     """Sends ``count`` orders through ``gateways`` clients, each when it is due, and follows them to their ends.
 
-    ``moments``: seconds after the opening of the window, ascending, one for each order. ``slot_s``: what fell due
-    within it travels in one message; it may be changed at any time. ``tries_again``: whether what a node is too busy
-    for, or a block too full, is sent again. ``sleep_until``: how it waits for the next moment.
+    ``moments``: seconds after the opening of the window, ascending, one for each order; without ``count`` they are
+    read at once. ``slot_s``: what fell due within it travels in one message; it may be changed at any time.
+    ``tries_again``: whether what a node is too busy for, or a block too full, is sent again. ``sleep_until``: how it
+    waits for the next moment.
     """
 
     def __init__(
@@ -195,7 +198,6 @@ class Generator:
         orders: Iterator[Order],
         *,
         moments: Iterable[float],
-        count: int,
         nodes: int,
         gateways: int,
         connect: Connect,
@@ -204,7 +206,11 @@ class Generator:
         signed_ahead: int = _SIGNED_AHEAD,
         tries_again: bool = True,
         sleep_until: SleepUntil = trio.sleep_until,
+        count: int | None = None,
     ) -> None:
+        if count is None:
+            moments = list(moments)
+            count = len(moments)
         self._source, self._moments = orders, iter(moments)
         self._connect = connect
         self._nodes = nodes
@@ -235,6 +241,10 @@ class Generator:
         """The window is open: ``started_s`` is known."""
         self.all_ended = trio.Event()
         self._closing = False
+        self._begin_records()
+
+    def _begin_records(self) -> None:
+        """For ``Load``."""
 
     # --- signing ----------------------------------------------------------------------------------------------------
 
@@ -359,6 +369,7 @@ class Generator:
         """``height`` is None for a refusal at the edge."""
         del self.flights[flight.number]
         self._by_id.pop(flight.order.id, None)
+        flight.height = height
         self.on_ended(flight, code, ended_s)
 
     # --- gateways ---------------------------------------------------------------------------------------------------
@@ -455,26 +466,9 @@ class Generator:
 class Load(Generator):
     """A generator that keeps each order with its state, code, height and latency, by its number."""
 
-    def __init__(
-        self,
-        orders: Iterator[Order],
-        *,
-        moments: Sequence[float],
-        nodes: int,
-        gateways: int,
-        connect: Connect,
-        patience_s: float = 30.0,
-        slot_s: float = _SLOT_S,
-        signed_ahead: int = _SIGNED_AHEAD,
-        tries_again: bool = True,
-        sleep_until: SleepUntil = trio.sleep_until,
-    ) -> None:
-        super().__init__(
-            orders, moments=moments, count=len(moments), nodes=nodes, gateways=gateways, connect=connect,
-            patience_s=patience_s, slot_s=slot_s, signed_ahead=signed_ahead, tries_again=tries_again,
-            sleep_until=sleep_until,
-        )  # fmt: skip
-        self.moments = moments
+    def _begin_records(self) -> None:
+        self.moments: Sequence[float] = list(self._moments)
+        self._moments = iter(self.moments)
         self.orders: list[Order] = []
         self.states = bytearray(self.count)
         self.codes: dict[int, int] = {}

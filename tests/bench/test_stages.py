@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from p2pledger.bench.report import page
-from p2pledger.bench.stages import STAGES, Journey, merge, read_breakdown, sample, stage_rows
+from p2pledger.bench.stages import STAGES, Journey, Recorder, merge, read_breakdown, sample, stage_rows
 from p2pledger.cli.measurement.bench_options import tell
 from p2pledger.cluster.consortium import node_directory
+from p2pledger.load.orders import Order
 from p2pledger.network.tracing import header_line, line_of
 from p2pledger.node.effects import Mark, Stage
 from p2pledger.server.tracing import TRACE_FILE
@@ -72,6 +73,13 @@ def test_the_sample_is_bounded_and_surrounds_its_percentile() -> None:
         assert low <= min(numbers) < max(numbers) < high
     assert sample({7: 0.1}) == [("p50", 7), ("p99", 7)]
     assert sample({}) == []
+
+
+def test_a_long_run_records_no_more_orders_than_a_short_one() -> None:
+    recorder = Recorder(60_001)
+    orders = (Order(None, b"", 0, number.to_bytes(4, "big")) for number in range(60_001))
+    assert sum(1 for _ in recorder.watch(orders)) == 60_001
+    assert [int.from_bytes(data, "big") for data in recorder.records] == list(range(0, 60_001, 3))
 
 
 def test_runs_are_weighted_by_their_trades() -> None:
