@@ -30,6 +30,7 @@ from p2pledger.ledger.market.feature import NotApplicable, StatusEvents
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.report import movement_of, told
+from p2pledger.ledger.subtrees import changed_groups
 from p2pledger.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.ledger.transition import Outcome
 from p2pledger.primitives.chain.blocks import Block
@@ -44,6 +45,8 @@ _MOVEMENT: Final = 0
 _DEALING: Final = 1
 _FREE: Final = int(Bucket.FREE)
 _OWNER: Final = Cause.OWNER.value
+_INSTRUCTIONS, _LEGS, _AFFIRMATIONS = map(int, marks.OF_INSTRUCTIONS)
+"""The core reads a plain number several times faster than a member of ``Table``."""
 _PAGE: Final = 10_000
 _MANY_ROWS: Final = 1_000
 """The length of one scan."""
@@ -67,9 +70,15 @@ _STATUS_EVENTS: Final = {
 
 def first_history(block: Block, state: core.Version) -> History:
     """Return the rows of the state with which an index begins. It has no events."""
-    changes = _changes(core.empty_state(KEY_WIDTHS), state)
-    header, rows, tables = block.header, _rows(changes), _tables(changes, state)
-    return History(block.height, block.id, header.time_ms, b"", b"", {}, {}, rows, header.encode(), tables)
+    empty, header = core.empty_state(KEY_WIDTHS), block.header
+    changes = _changes(empty, state)
+    return History(
+        *(block.height, block.id, header.time_ms, b"", b"", {}, {}),
+        rows=_rows(changes),
+        header=header.encode(),
+        tables=_tables(changes, state),
+        subtrees=_subtrees(changes, empty, state),
+    )
 
 
 def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]) -> History:
@@ -113,10 +122,10 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
         for change in rows if table in _STATUS_EVENTS else ():
             key, old, new = change
             if new is None and (table, key) in gone:
-                if table == Table.INSTRUCTIONS:
+                if table == _INSTRUCTIONS:
                     found.update(_reference_marks(key, _fields(old or b"")[_REFERENCE]))
                 continue
-            said = _instruction(change, after) if table == Table.INSTRUCTIONS else None
+            said = _instruction(change, after) if table == _INSTRUCTIONS else None
             reference, statuses, concerned = said or _dealing(_STATUS_EVENTS[Table(table)], change, *books)
             if old is None:
                 found.update(_reference_marks(key, reference))
@@ -133,6 +142,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
         tables=_tables(changes, after),
         marks=sorted(found),
         retirement=marks.encode_retirement(after, retired) if retired else b"",
+        subtrees=_subtrees(changes, before, after),
     )
 
 
@@ -156,6 +166,18 @@ def _rows(changes: dict[int, list[_Change]]) -> list[RowVersion]:
 
 def _tables(changes: dict[int, list[_Change]], state: core.Version) -> list[tuple[int, bytes, int]]:
     return [(table, state.table_root(table), state.count(table)) for table in changes]
+
+
+def _subtrees(
+    changes: dict[int, list[_Change]], before: core.Version, after: core.Version
+) -> list[tuple[bytes, bytes]]:
+    """Trails seldom prove rows of the tables that are left out."""
+    return [
+        group
+        for table, rows in changes.items()
+        if table not in marks.BOOKKEEPING and table != Table.SHARED
+        for group in changed_groups(before, after, table, map(itemgetter(0), rows))
+    ]
 
 
 def _reference_marks(key: bytes, reference: str) -> Iterator[marks.Mark]:
@@ -201,8 +223,8 @@ def _instruction(change: _Change, state: core.Version) -> tuple[str, list[str], 
     if new is None:
         return None
     values = _fields(new)
-    legs = state.scan(Table.LEGS, key) or (values[_PAIR] and state.scan(Table.LEGS, values[_PAIR]))
-    participants = state.scan(Table.AFFIRMATIONS, key)
+    legs = state.scan(_LEGS, key) or (values[_PAIR] and state.scan(_LEGS, values[_PAIR]))
+    participants = state.scan(_AFFIRMATIONS, key)
     if not 0 < len(legs) < _MANY_ROWS or len(participants) >= _MANY_ROWS:
         return None
     statuses = [_status(old, _fields(old)) if old else "", _status(new, values)]

@@ -64,6 +64,7 @@ _RECORDS: Final = tuple(
 """How the leaves of records begin. Other retired rows are their dependants."""
 _UNSEARCHED: Final = frozenset({*BOOKKEEPING, *OF_INSTRUCTIONS, Table.HOLDINGS, Table.ENCUMBRANCES, Table.NATIVE})
 """Tables that name no instruction, or whose keys follow from an instruction's legs."""
+_DEPENDANTS: Final = frozenset({Table.LEGS, Table.AFFIRMATIONS})
 _IDENTIFIER: Final = re.compile(b"(?=\xc4\x20(.{32}))", re.DOTALL)
 """32 bytes in MessagePack."""
 _NOT_IN_STATE: Final = (Reason.RETIRED, Reason.UNKNOWN_INSTRUCTION)
@@ -101,7 +102,7 @@ def retired_places(outcome: Outcome) -> list[Place]:
 def record_marks(retired: Iterable[Place]) -> Iterator[Mark]:
     """Yield a mark for each retired row by which a view may look for a record."""
     for table, key in retired:
-        if table not in (Table.LEGS, Table.AFFIRMATIONS) and not is_bookkeeping(table, key):
+        if table not in _DEPENDANTS and not is_bookkeeping(table, key):
             yield record_mark(name_of(key)), 0
 
 
@@ -123,11 +124,12 @@ def row_marks(
     """Yield marks for the instructions that the changed rows of another table name, in their keys or values."""
     if table in _UNSEARCHED:
         return
+    named: set[bytes] = set()
     for key, before, after in changes:
         if not is_bookkeeping(table, key):
-            named = {key[at : at + 32] for at in range(min(len(key), len(key.rstrip(b"\0")) + 4) - 31)}
-            named.update(*(_IDENTIFIER.findall(row) for row in (before, after) if row))
-            yield from ((each[:8], IN_TABLE + table) for each in _instructions_among(named, states))
+            named.update([key[at : at + 32] for at in range(min(len(key), len(key.rstrip(b"\0")) + 4) - 31)])
+            named.update(_IDENTIFIER.findall(before or b""), _IDENTIFIER.findall(after or b""))
+    yield from ((each[:8], IN_TABLE + table) for each in _instructions_among(named, states))
 
 
 def transaction_marks(
@@ -149,6 +151,6 @@ def transaction_marks(
 
 
 def _instructions_among(identifiers: set[bytes], states: Sequence[core.Version]) -> list[bytes]:
-    if not any(state.has_any(Table.INSTRUCTIONS, identifiers) for state in states):
-        return []
-    return [each for each in identifiers if any(state.get(Table.INSTRUCTIONS, each) for state in states)]
+    table = int(Table.INSTRUCTIONS)
+    having = [state for state in states if state.has_any(table, identifiers)]
+    return list({each for state in having for each in identifiers if state.get(table, each)})

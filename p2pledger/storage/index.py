@@ -51,6 +51,7 @@ from p2pledger.storage.index_reader import (
     RECENT,
     RECENT_MARK,
     ROOTS,
+    SUBTREES,
     IndexReader,
     PastState,
     first_bits,
@@ -69,7 +70,8 @@ _BITS: Final = (8, 12, 16)
 """Of an identifier: they say in which list of a run it is. Runs of a million transactions, with the most bits, are not
 merged: whoever follows events would have to wait for it."""
 _CHECKPOINT_PAGES: Final = 4_000
-_WRITER_CACHE_KIB: Final = 131_072
+_WRITER_CACHE_KIB: Final = 16_384
+"""Rows are inserted in key order, so a write seldom returns to a page."""
 _FIRST_SEGMENT: Final = 256
 """The number of the first segment that is not the first of its table."""
 _VERSIONS_PER_ROW: Final = 5
@@ -236,7 +238,9 @@ class Index(IndexReader):
                     rows = [row for row in rows if row[0][0] not in VIEW_INDEX_KINDS]
                 waiting[table] += rows
             waiting[ROOTS] += [(bytes([table]), height, root) for table, root, _ in history.tables]
-            counts = {ROOTS: ROOTS} | {table: count for table, _, count in history.tables}
+            if history.subtrees:
+                waiting[SUBTREES] += [(key, height, hashes) for key, hashes in history.subtrees]
+            counts = {ROOTS: ROOTS, SUBTREES: ROOTS} | {table: count for table, _, count in history.tables}
             recent_count = counts.get(VIEW_INDEX_TABLE, recent_count)
             if history is histories[-1]:
                 waiting[RECENT] = [(key, height, value) for key, value in recent.items()]

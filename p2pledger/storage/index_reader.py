@@ -55,6 +55,8 @@ RECENT: Final = 65
 """A table for the rows of the views' indexes, which are large and change often. They are stored only for the last block
 of each write, whose height ``RECENT_MARK`` then has, and only for a while. At other heights views scan."""
 RECENT_MARK: Final = b"\xff"
+SUBTREES: Final = 66
+"""A table for the hashes at the top of large tables (``ledger/subtrees.py``)."""
 PLACE_BYTES: Final = 16
 """Of a transaction in a list: 8 bytes of its identifier, and 8 that say where it is."""
 MOST_IN_BLOCK: Final = 1 << 24

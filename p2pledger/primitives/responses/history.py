@@ -116,7 +116,8 @@ class History:
 
     ``tables``: (table, root, number of rows) of each table that the block changed. ``marks``: (8 bytes to search by,
     a number below 2^24), which the index finds again with the height. ``retirement``: the evidence for the records that
-    the block retired. ``certificate``: its finalisation, where the proof of a retirement needs it.
+    the block retired. ``certificate``: its finalisation, where the proof of a retirement needs it. ``subtrees``: the
+    changed groups of hashes of ``ledger/subtrees.py``, by their keys.
     """
 
     height: int
@@ -132,6 +133,7 @@ class History:
     marks: Sequence[tuple[bytes, int]] = ()
     retirement: bytes = b""
     certificate: bytes = b""
+    subtrees: Sequence[tuple[bytes, bytes]] = ()
 
 
 @dataclass(frozen=True, slots=True)
