@@ -18,17 +18,19 @@ import sqlite3
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing
+from dataclasses import replace
 from decimal import Decimal
 from typing import Final
 
 from p2pledger.api.client import Client, RequestFailed
-from p2pledger.api.events import Changed, Events, Moved
-from p2pledger.api.index import earlier, index_of
+from p2pledger.api.events import Moved, events_of, position_of
+from p2pledger.api.index import Earlier, earlier
 from p2pledger.api.ledger import Ledger, all_decimals
+from p2pledger.primitives.codec import Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.responses.history import Moment
+from p2pledger.primitives.responses.history import BlockEntries, DealingKind, Moment
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.responses.views import PositionLine
 from p2pledger.primitives.text.dates import day_text
@@ -57,6 +59,9 @@ _KEEPERS: Final = {
     "committed": "venue position",
 }
 """The usual holder of the units in each bucket, for objects that the positions of the account do not show."""
+_DEALINGS: Final = {int(kind): kind.name.lower() for kind in DealingKind}
+_WAIT_MS: Final = 1
+"""The index has all blocks of a statement, so there is nothing to wait for."""
 _TABLES: Final = """
 CREATE TABLE lines (
     number INTEGER PRIMARY KEY, account BLOB, asset TEXT, bucket TEXT, height INTEGER, time_ms INTEGER, what TEXT,
@@ -176,39 +181,38 @@ async def account_statement(
     if ends is not None and ends < begins:
         what = f"{day_text(ends)} is before {day_text(begins)}"
         raise InvalidInput(what, hint="Name the first day first", code="bad_time")
-    ledger = Ledger(client, ())
-    names = await ledger.names()
+    names = await Ledger(client, ()).names()
     wanted = [asset_id(asset)] if asset else list(names.decimals)
-    spans = await _spans(client, sorted({each[12:] for each in wanted}), begins, ends)
     accounts: tuple[bytes, ...] = (subject,)
-    only = ""
-    try:
-        accounts = (await client.contracts(subject)).statement.accounts
-    except RequestFailed as refusal:
-        if refusal.code != "not_entitled":
-            raise
-        only = asset  # Issuers and depositories may see what he has of their assets, and nothing else.
-    openings = [(span.opening.height, span.registers) for span in spans]
-    closings = [(span.closing.height, span.registers) for span in spans]
-    if only:  # Such a reader learns the accounts of a party from its holdings.
-        seen = await _held(client, accounts, asset, [*openings, *closings])
-        accounts = tuple(dict.fromkeys([subject, *(place[0] for place in seen)]))
+    only = b""
     with closing(sqlite3.connect("")) as file:
         file.executescript(_TABLES)
-        called = {held.hex(): name for name, held in names.accounts.items()}
-        moved: defaultdict[_Place, Decimal] = defaultdict(Decimal)
-        lowest = min((height for height, _ in openings), default=0)
-        highest = max((height for height, _ in closings), default=0)
-        for account in accounts:
-            with closing(ledger.events(account.hex(), asset=only, after=lowest, until=highest)) as events:
-                await _gather(events, account, asset, spans, called, file, moved)
-        await _name_encumbrances(client, file)
-        before, after = await _held(client, accounts, asset, openings), await _held(client, accounts, asset, closings)
-        balances, decimals = [], await all_decimals(client)  # An asset may be younger than ``names``.
-        for place in sorted({*before, *moved, *after}):
+        async with earlier(client, (await client.status()).final_height) as past:
+            spans = await _spans(past, sorted({each[12:] for each in wanted}), begins, ends)
+            try:
+                accounts = (await client.contracts(subject)).statement.accounts
+            except RequestFailed as refusal:
+                if refusal.code != "not_entitled":
+                    raise
+                only = wanted[0] if asset else b""  # Issuers and depositories may see only their own assets.
+            openings = [(span.opening, span.registers) for span in spans]
+            closings = [(span.closing, span.registers) for span in spans]
+            if only:  # Such a reader learns the accounts of a party from its holdings.
+                seen = await _held(past, accounts, asset, [*openings, *closings])
+                accounts = tuple(dict.fromkeys([subject, *(place[0] for place in seen)]))
+            decimals = await all_decimals(client)  # An asset may be younger than ``names``.
+            lines = _Lines(file, spans, {held: name for name, held in names.accounts.items()}, decimals, asset)
+            for account in accounts if spans else ():
+                async for block in _entries(past, account, only, spans):
+                    lines.add(account, block)
+            await _name_encumbrances(past, file)
+            before, after = await _held(past, accounts, asset, openings), await _held(past, accounts, asset, closings)
+            owed = await _owed(past, accounts, asset, closings)
+        balances = []
+        for place in sorted({*before, *lines.moved, *after}):
             nothing = Decimal(0).scaleb(-decimals[asset_id(place[1])])
-            balances.append(Balance(*place, *(each.get(place, nothing) for each in (before, moved, after))))
-        yield AccountStatement(file, spans, balances, await _owed(client, accounts, asset, closings), accounts)
+            balances.append(Balance(*place, *(each.get(place, nothing) for each in (before, lines.moved, after))))
+        yield AccountStatement(file, spans, balances, owed, accounts)
 
 
 def _day(text: str) -> int:
@@ -219,68 +223,97 @@ def _day(text: str) -> int:
         raise InvalidInput(f"{text!r} is no day", why=str(error), hint=hint, code="bad_time") from None
 
 
-async def _spans(client: Client, registers: Sequence[bytes], first: int, last: int | None) -> list[Span]:
-    """One for all registers whose days end with the same blocks."""
-    index = await index_of(client)
+async def _spans(past: Earlier, registers: Sequence[bytes], first: int, last: int | None) -> list[Span]:
+    """Return one span for all registers whose days end with the same blocks. ``past`` stands at the newest block."""
     found: defaultdict[tuple[Moment, Moment], list[bytes]] = defaultdict(list)
-    try:
-        newest = await index.moment((await client.status()).final_height)
-        for register in registers:
-            opening = await index.moment(day_text(first - 1) if first else 0, register=register)
-            end = newest if last is None else await index.moment(day_text(last), register=register)
-            # A day that has not begun opens with the newest block, which may have come since.
-            found[opening if opening.height <= end.height else end, end].append(register)
-    finally:
-        index.hang_up()
+    for register in registers:
+        opening = await past.moment(day_text(first - 1) if first else 0, register=register)
+        end = past.of if last is None else await past.moment(day_text(last), register=register)
+        # A day that has not begun opens with the newest block, which may have come since.
+        found[opening if opening.height <= end.height else end, end].append(register)
     return [Span(*moments, tuple(those)) for moments, those in found.items()]
 
 
-async def _gather(
-    events: Events,
-    account: bytes,
-    asset: str,
-    spans: Sequence[Span],
-    called: Mapping[str, str],
-    file: sqlite3.Connection,
-    moved: defaultdict[_Place, Decimal],
-) -> None:
-    """Writes the lines of an account into the file, and adds them up."""
-    span_of = {register: span for span in spans for register in span.registers}
-    async for event in events:
-        transaction = event.transaction or b""
-        if isinstance(event, Changed):
-            name = f"{event.what} {event.reference or event.identifier.hex()[:8]}"
-            file.execute(_ADD_NAME, (event.identifier.hex(), name))
-            if transaction:
-                file.execute(_ADD_NAME, (transaction.hex(), name))
-        elif isinstance(event, Moved) and asset in ("", event.asset):
-            span = span_of.get(asset_id(event.asset)[12:])
-            if span is None or not span.opening.height < event.height <= span.closing.height:
-                continue
-            parts = []
-            if event.change <= 0:
-                parts.append((event.source_bucket, -event.amount, event.target))
-            if event.change >= 0:
-                parts.append((event.target_bucket, event.amount, event.source))
-            is_plain = event.operation == "transfer"
-            dealing = event.reference or ("" if is_plain else transaction.hex())
-            for bucket, amount, other in parts:
-                place, when = (account, event.asset, bucket), (event.height, event.time_ms)
-                words = _what(event), dealing, _kept_for(event, called), other if event.change else ""
-                file.execute(_ADD_LINE, (*place, *when, *words, str(amount), transaction))
-                moved[place] += amount
+async def _entries(past: Earlier, account: bytes, asset: bytes, spans: Sequence[Span]) -> AsyncIterator[BlockEntries]:
+    """Yield an account's entries from the first opening to the last close, which the index has reached."""
+    position, last = position_of(min(span.opening.height for span in spans)), max(span.closing.height for span in spans)
+    while position.height <= last:
+        answer = await past.happened_to(account, position, asset=asset, wait_ms=_WAIT_MS)
+        for block in answer.blocks:
+            if block.height <= last:
+                yield block
+        if answer.next == position and answer.height >= last:
+            return
+        position = answer.next
 
 
-async def _name_encumbrances(client: Client, file: sqlite3.Connection) -> None:
+class _Lines:
+    """Writes the lines of a statement into its file. ``moved`` has their sums."""
+
+    def __init__(
+        self,
+        file: sqlite3.Connection,
+        spans: Sequence[Span],
+        called: Mapping[bytes, str],
+        decimals: Mapping[bytes, int],
+        asset: str,
+    ) -> None:
+        self._file, self._called = file, called
+        self._assets = {
+            each: (asset_text(each), places) for each, places in decimals.items() if asset in ("", asset_text(each))
+        }
+        self._spans = {register: span for span in spans for register in span.registers}
+        self.moved: defaultdict[_Place, Decimal] = defaultdict(Decimal)
+
+    def add(self, account: bytes, block: BlockEntries) -> None:
+        """Only the movements that the statement lists become events, which cost ten times as much as an entry."""
+        ids: Mapping[Value, bytes] = dict(block.ids)
+        names, listed = [], []
+        for entry in block.entries:
+            match entry:
+                case (_, int(number), 1, int(kind), bytes(identifier), str(reference), _, _) if kind in _DEALINGS:
+                    name = f"{_DEALINGS[kind]} {reference or identifier.hex()[:8]}"
+                    names += [(each.hex(), name) for each in (identifier, ids.get(number)) if each]
+                case (_, _, 0, bytes(asset), *_) if not self._is_listed(asset, block.height):
+                    pass
+                case _:
+                    listed.append(entry)
+        self._file.executemany(_ADD_NAME, names)
+        for event in events_of(account, replace(block, entries=tuple(listed)), 0, self._name, self._assets.__getitem__):
+            if isinstance(event, Moved):
+                self._add_movement(account, event)
+
+    def _name(self, account: bytes) -> str:
+        return self._called.get(account) or account.hex()
+
+    def _is_listed(self, asset: bytes, height: int) -> bool:
+        span = self._spans.get(asset[12:]) if asset in self._assets else None
+        return span is not None and span.opening.height < height <= span.closing.height
+
+    def _add_movement(self, account: bytes, event: Moved) -> None:
+        parts, transaction = [], event.transaction or b""
+        if event.change <= 0:
+            parts.append((event.source_bucket, -event.amount, event.target))
+        if event.change >= 0:
+            parts.append((event.target_bucket, event.amount, event.source))
+        dealing = event.reference or ("" if event.operation == "transfer" else transaction.hex())
+        for bucket, amount, other in parts:
+            place, when = (account, event.asset, bucket), (event.height, event.time_ms)
+            words = _what(event), dealing, _kept_for(event, self._called), other if event.change else ""
+            self._file.execute(_ADD_LINE, (*place, *when, *words, str(amount), transaction))
+            self.moved[place] += amount
+
+
+async def _name_encumbrances(past: Earlier, file: sqlite3.Connection) -> None:
     """Name the remaining encumbrances after their kind of object, from the positions at the time."""
     for account, reference, height in file.execute(_UNNAMED).fetchall():
-        async with earlier(client, height) as past:
-            try:
-                lines = (await past.positions(account)).statement.lines
-            except RequestFailed as refusal:
-                if refusal.code not in ("unknown_account", "not_entitled"):
-                    raise
-                continue
+        past.of = await past.moment(height)
+        try:
+            lines = (await past.positions(account)).statement.lines
+        except RequestFailed as refusal:
+            if refusal.code not in ("unknown_account", "not_entitled"):
+                raise
+            continue
         for kind in {part.what for line in lines for part in line.buckets if part.reference.hex() == reference} - {""}:
             file.execute(_ADD_NAME, (reference, f"{kind} {reference[:8]}"))
 
@@ -292,43 +325,42 @@ def _what(event: Moved) -> str:
     return event.operation.replace("_", " ") if is_ordered else _CAUSES.get(cause, cause)
 
 
-def _kept_for(event: Moved, called: Mapping[str, str]) -> str:
+def _kept_for(event: Moved, called: Mapping[bytes, str]) -> str:
     """For what units are or were set aside, where nothing says it better."""
     if not event.reference:
         return ""
-    buckets = {event.source_bucket, event.target_bucket}
+    buckets, reference = {event.source_bucket, event.target_bucket}, bytes.fromhex(event.reference)
     if "locked" in buckets:
-        return f"controller {called.get(event.reference, event.reference[:16])}"
+        return f"controller {called.get(reference, event.reference[:16])}"
     if event.operation == "take_offer":
         return f"offer {event.reference[:8]}"
-    reference = bytes.fromhex(event.reference)
     if reference[16:].startswith(b"netting "):  # It is a market's name, and "netting cycle" or "netting cover".
         return " of ".join(part.rstrip(b"\0").decode(errors="replace") for part in (reference[16:], reference[:16]))
     return f"{next((word for bucket, word in _KEEPERS.items() if bucket in buckets), '')} {event.reference[:8]}".strip()
 
 
 async def _held(
-    client: Client, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[int, Sequence[bytes]]]
+    past: Earlier, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[Moment, Sequence[bytes]]]
 ) -> defaultdict[_Place, Decimal]:
     """What the state says: of the assets of some registers at one height, of others at another."""
     held: defaultdict[_Place, Decimal] = defaultdict(Decimal)
-    for height, those in ends:
+    for moment, those in ends:
+        past.of = moment
         lines: list[PositionLine] = []
-        async with earlier(client, height) as past:
-            # A party answers for the accounts that it had then. One that was registered later answers for itself.
-            answered: set[bytes] = set()
-            for account in accounts:
-                if account in answered:
-                    continue
-                try:
-                    told = (await past.positions(account)).statement.lines
-                except RequestFailed as refusal:
-                    # It was not there yet, or held nothing that he may read. Its events refuse a stranger.
-                    if refusal.code not in ("unknown_account", "not_entitled"):
-                        raise
-                    continue
-                lines += [line for line in told if line.account not in answered]
-                answered.update(line.account for line in told)
+        # A party answers for the accounts that it had then. One that was registered later answers for itself.
+        answered: set[bytes] = set()
+        for account in accounts:
+            if account in answered:
+                continue
+            try:
+                told = (await past.positions(account)).statement.lines
+            except RequestFailed as refusal:
+                # It was not there yet, or held nothing that he may read. Its events refuse a stranger.
+                if refusal.code not in ("unknown_account", "not_entitled"):
+                    raise
+                continue
+            lines += [line for line in told if line.account not in answered]
+            answered.update(line.account for line in told)
         for line in lines:
             if line.asset[12:] in those and asset in ("", asset_text(line.asset)):
                 for part in line.buckets:
@@ -338,25 +370,25 @@ async def _held(
 
 
 async def _owed(
-    client: Client, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[int, Sequence[bytes]]]
+    past: Earlier, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[Moment, Sequence[bytes]]]
 ) -> list[ObligationLine]:
     """Return the obligations of these accounts that were open at the close of each asset's register."""
     found: dict[bytes, ObligationLine] = {}
-    for height, registers in ends:
-        async with earlier(client, height) as past:
-            answered: set[bytes] = set()
-            for account in accounts:
-                after = b""
-                while after or account not in answered:
-                    try:
-                        page = (await past.obligations(account, after=after)).statement
-                    except RequestFailed as refusal:
-                        if refusal.code == "unknown_view":  # Nodes of earlier releases know no obligations.
-                            return []
-                        if refusal.code not in ("unknown_account", "not_entitled"):
-                            raise
-                        break
-                    answered.update((account, *page.accounts))
-                    found |= {line.obligation: line for line in page.lines if line.asset[12:] in registers}
-                    after = page.next
+    for moment, registers in ends:
+        past.of = moment
+        answered: set[bytes] = set()
+        for account in accounts:
+            after = b""
+            while after or account not in answered:
+                try:
+                    page = (await past.obligations(account, after=after)).statement
+                except RequestFailed as refusal:
+                    if refusal.code == "unknown_view":  # Nodes of earlier releases know no obligations.
+                        return []
+                    if refusal.code not in ("unknown_account", "not_entitled"):
+                        raise
+                    break
+                answered.update((account, *page.accounts))
+                found |= {line.obligation: line for line in page.lines if line.asset[12:] in registers}
+                after = page.next
     return [line for line in found.values() if asset in ("", asset_text(line.asset))]
