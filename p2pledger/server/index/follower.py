@@ -21,6 +21,7 @@ from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.history import first_history, history_of
 from p2pledger.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.ledger.tables import KEY_WIDTHS
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -40,6 +41,10 @@ _MOST_BLOCKS: Final = 256
 """Most blocks that are written together."""
 _MOST_TRANSACTIONS: Final = 20_000
 """Transactions from which on no further block joins them."""
+_MIN_ITEMS: Final = 100_000
+_STATE_ROWS_PER_ITEM: Final = 2
+"""No further block joins them once their rows, entries and marks reach ``_MIN_ITEMS`` and half the state's rows.
+So their memory is bounded by the state's. A fixed number would rewrite the pages of a large state more often."""
 _FAR_BEHIND: Final = 4
 """Distances between snapshots of the node: an index that keeps up always finds one of these nearer than that."""
 
@@ -97,11 +102,15 @@ class Follower:
             self._begin()
         histories: list[History] = []
         newest, transactions = self._finals.newest(), 0
+        room = max(_MIN_ITEMS, sum(map(self.version.count, KEY_WIDTHS)) // _STATE_ROWS_PER_ITEM)
         while self._block.height < newest and len(histories) < _MOST_BLOCKS and transactions < _MOST_TRANSACTIONS:
             before = self.version
             block, outcome, batches = self._execute_next()
-            histories.append(self._certified(history_of(block, before, outcome, batches)))
+            histories.append(history := self._certified(history_of(block, before, outcome, batches)))
             transactions += len(outcome)
+            room -= len(history.rows) + len(history.marks) + sum(map(len, history.entries.values()))
+            if room <= 0:
+                break
         if histories:
             self._index.write(histories)
             self._keep_snapshot()
