@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.ledger.market.features.settlement.indexes import open_instructions
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, require_instruction
 from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import Reading
@@ -77,11 +78,9 @@ class Instructions:
         )
 
     def open(self) -> Iterator[Found]:
-        """Yield the instructions that are open at the end."""
+        """Yield the instructions that are open at the end, one for a matched pair."""
         height = self._read.place.height
-        for key, row in self._read.books.rows(InstructionRow):
-            if row.is_open:
-                yield Found(key, row, height, self._books(height))
+        return (Found(key, row, height, self._books(height)) for key, row in open_instructions(self._read))
 
     def ended(self, after: int) -> Iterator[Change]:
         """Yield the settlements, cancellations and rejections above a height."""

@@ -10,6 +10,7 @@ from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import MarketClaim
+from p2pledger.ledger.market.conditions.markets import MarketRow
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty, PenaltyStatus
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -22,6 +23,7 @@ from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.indexes import EVERYBODY, Index, at_height
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
+from p2pledger.primitives.market.netting import NettingMode
 
 CORE_TABLES: Final = frozenset({InstructionRow.table, AffirmationRow.table})
 """The tables whose indexes the compiled core updates."""
@@ -82,6 +84,26 @@ UNPAID_PENALTIES: Final = Index(6, Penalty, _sides_if_unpaid, 70)
 UNPRICED_PENALTIES: Final = Index(7, Penalty, _everybody_if_unpriced, 70)
 MANDATES: Final = Index(8, Mandate, lambda books, key, row: (row.account,))
 MARKET_CLAIMS: Final = Index(9, MarketClaim, lambda books, key, row: (row.debtor, row.creditor), 68)
+
+
+def open_instructions(read: Reading) -> Iterator[tuple[bytes, InstructionRow]]:
+    """Yield the open instructions in key order, one for a matched pair.
+
+    Without the indexes the queue names them. Only while a netting cycle closes is the whole table read.
+    """
+    if read.has_indexes:
+        rows = read.candidates(OPEN_INSTRUCTIONS, InstructionRow, None)
+    elif _is_cycle_closing(read):
+        rows = read.books.rows(InstructionRow)
+    else:
+        keys = sorted({item.reference for item in read.scheduled(*_QUEUED)})
+        rows = ((key, row) for key in keys if (row := read.books.row(InstructionRow, key)))
+    return ((key, row) for key, row in rows if row.is_open and row.is_principal)
+
+
+def _is_cycle_closing(read: Reading) -> bool:
+    markets = {row.pay_in_spot.reference for _, row in read.books.rows(MarketRow) if row.mode is not NettingMode.CASH}
+    return any(item.reference in markets for item in read.scheduled(DueKind.CYCLE))
 
 
 def queued_instructions(read: Reading, accounts: Collection[bytes]) -> list[DueItem]:

@@ -16,7 +16,12 @@ from p2pledger.ledger.market.features.settlement.credit.views import limit_tasks
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Debt, Penalty
 from p2pledger.ledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, unpriced_tasks
 from p2pledger.ledger.market.features.settlement.fees import visible_legs
-from p2pledger.ledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, UNPAID_PENALTIES, queued_instructions
+from p2pledger.ledger.market.features.settlement.indexes import (
+    OPEN_INSTRUCTIONS,
+    UNPAID_PENALTIES,
+    open_instructions,
+    queued_instructions,
+)
 from p2pledger.ledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
 from p2pledger.ledger.market.features.settlement.reasons import Standing, moved_text
 from p2pledger.ledger.market.features.settlement.rows import (
@@ -169,7 +174,7 @@ def accounts_concerned(books: Books, key: bytes, row: InstructionRow) -> Iterato
 
 def exposure(read: Reading) -> Iterator[Receivable]:
     """Yield the legs of matched, unsettled instructions, and unpaid penalties. A locked leg is secured."""
-    for key, row in read.indexed(OPEN_INSTRUCTIONS, read.subjects or None):
+    for key, row in _open_instructions_of_subjects(read):
         if row.matched is Matched.MATCHED and concerns(read, key, row):
             for leg in visible_legs(read.scope, read.books, key, row):
                 yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
@@ -178,6 +183,15 @@ def exposure(read: Reading) -> Iterator[Receivable]:
     for penalty in _unpaid_penalties(read, read.subjects or None):
         if read.scope.may_read_any((penalty.debtor, penalty.creditor)):
             yield Receivable(penalty.creditor, penalty.debtor, penalty.money, "overdue", penalty.amount - penalty.paid)
+
+
+def _open_instructions_of_subjects(read: Reading) -> Iterator[tuple[bytes, InstructionRow]]:
+    if not read.subjects:
+        return open_instructions(read)
+    if read.has_indexes:
+        return read.indexed(OPEN_INSTRUCTIONS, read.subjects)
+    subjects = OPEN_INSTRUCTIONS.subjects
+    return (each for each in open_instructions(read) if not read.subjects.isdisjoint(subjects(read.books, *each)))
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
