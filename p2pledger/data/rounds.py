@@ -81,7 +81,7 @@ class Rounds:
             yield from self._recover()
             yield Reached(self.height)
         self._require_chain()
-        while self.height < last:
+        while self.height < last and last > 0:  # The genesis waits for the first block, whose day it shares.
             next_day_ms = (self._day(self.height + 1) + 1) * DAY_MS
             end = min(last, self._past.index.height_at(next_day_ms - 1))
             self._check()
@@ -201,6 +201,7 @@ class Rounds:
         return Source(self._past, replace(self._filters, first=first, last=last))
 
     def _day(self, height: int) -> int:
+        height = max(height, 1)  # The time of a genesis may be years before the first block.
         if (time_ms := self._past.index.time_at(height)) is None:
             if height < (base := self._past.index.base):
                 raise Pruned(f"block {height}", base + 1)
