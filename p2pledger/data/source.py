@@ -88,10 +88,17 @@ class Source:
 
     def selects(self, height: int, assets: Iterable[bytes], accounts: Iterable[bytes]) -> bool:
         """Whether the filters keep a row about these."""
-        wanted = self.selection
-        if wanted.asset and wanted.asset not in assets:
+        wanted, listed = self.selection, tuple(assets)
+        if wanted.asset and wanted.asset not in listed:
             return False
-        return not wanted.party or any(self.is_of_party(height, account) for account in accounts)
+        return not wanted.party or any(
+            self.is_of_party(height, account) and self._knows_owner(account, listed) for account in accounts
+        )
+
+    def _knows_owner(self, account: bytes, assets: Iterable[bytes]) -> bool:
+        if self.scope is None or account == self.selection.party:
+            return True
+        return any(self.scope.may_read(account, asset or None) for asset in (b"", *assets))
 
     def is_of_party(self, height: int, account: bytes) -> bool:
         """Whether the account belonged to the selected party then; always, where none is selected."""

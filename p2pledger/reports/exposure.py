@@ -44,9 +44,9 @@ class Exposure:
 def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple[Exposure, ...]:
     """By asset, the greatest first. ``party``: on either side. ``asset``: 16 bytes, or the 12 of an ISIN."""
     if party:
-        read, holder = copy(read), holder_of(read.books, party)
-        read.subjects = frozenset((holder, *accounts_of(read.books, holder)))
-    named = cache(partial(party_text, read.books))
+        read, holder = copy(read), holder_of(read.known, party)
+        read.subjects = frozenset((holder, *accounts_of(read.known, holder)))
+    named = cache(partial(party_text, read.known))
     sums: defaultdict[tuple[str, str, bytes], Counter[str]] = defaultdict(Counter)
     for feature in FEATURES:
         for each in () if isinstance(feature.exposure, NotApplicable) else feature.exposure(read):

@@ -96,7 +96,7 @@ def _lines(read: Reading, key: bytes, status: str, until_ms: int) -> Iterator[Fa
     row = require_instruction(books, key)
     standing, calendar = Standing(read, key, row), require_calendar(books, row.calendar)
     age = sum(map(calendar.is_business_day, range(row.effective_day + 1, calendar.day_of(until_ms) + 1)))
-    parties = tuple(sorted({party_text(books, account) for account in standing.at_fault}))
+    parties = tuple(sorted({party_text(read.known, account) for account in standing.at_fault}))
     paid: Counter[bytes] = Counter()
     legs = visible_legs(read.scope, books, key, row)
     for leg in legs:

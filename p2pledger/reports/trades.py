@@ -81,11 +81,11 @@ def trades(
 ) -> Iterator[Trade]:
     """The trades that settled above height ``after``, block by block. ``asset``: 16 bytes, or the 12 of an ISIN."""
     instructions, pricing = Instructions(past, read), _Pricing(read)
-    wanted_party, wanted_venue = (party_text(read.books, each) if each else "" for each in (party, venue))
+    wanted_party, wanted_venue = (party_text(read.known, each) if each else "" for each in (party, venue))
 
     def is_told(found: Found) -> bool:
         legs = legs_of(found.books, found.key) if wanted_party else ()
-        names = (pricing.name(side) for leg in legs for side in (leg.giver, leg.taker))
+        names = (pricing.name(side, leg.asset) for leg in legs for side in (leg.giver, leg.taker))
         return instructions.may_read(found) and (not wanted_party or wanted_party in names)
 
     for height, changes in instructions.blocks(after, newest_first=newest_first):
@@ -131,7 +131,10 @@ class _Pricing:
         self._read = read
         self._asset = cache(partial(require_asset, read.books))
         self._holder = lru_cache(_MOST_REMEMBERED)(partial(holder_of, read.books))
-        self.name = lru_cache(_MOST_REMEMBERED)(partial(party_text, read.books))
+        self.name = lru_cache(_MOST_REMEMBERED)(self._name)
+
+    def _name(self, account: bytes, asset: bytes | None = None) -> str:
+        return party_text(Books(self._read.scope.known(self._read.version, asset)), account)
 
     def of_instruction(self, key: bytes, settled: Moment, books: Books | None = None) -> Iterator[Trade]:
         """Yield the trades of an instruction that the reader may see. ``books``: an earlier state that has it."""
@@ -194,7 +197,7 @@ class _Pricing:
         self, delivery: LegRow, payment: LegRow | None
     ) -> tuple[bytes, Decimal, Decimal | None, Decimal | None, bytes, str, str]:
         quantity = amount_of(delivery.amount, self._asset(delivery.asset).decimals)
-        parties = self.name(delivery.giver), self.name(delivery.taker)
+        parties = self.name(delivery.giver, delivery.asset), self.name(delivery.taker, delivery.asset)
         if payment is None:
             return delivery.asset, quantity, None, None, b"", *parties
         value = amount_of(payment.amount, self._asset(payment.asset).decimals)

@@ -148,7 +148,7 @@ def transaction_report(
         row = party_named(books, find_party(books, name))
         return "" if row is None else row.lei
 
-    entity = lei_of(party_text(books, party)) if party else ""
+    entity = lei_of(party_text(read.known, party)) if party else ""
     for trade in settled:
         buyer, seller, mic = lei_of(trade.buyer), lei_of(trade.seller), mics.get(trade.venue, "")
         instrument, is_timed = described(trade.security), trade.way == "offer"

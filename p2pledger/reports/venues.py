@@ -59,7 +59,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     since_entry: defaultdict[str, list[int]] = defaultdict(list)
     since_due: defaultdict[str, list[int]] = defaultdict(list)
-    named = lru_cache(partial(party_text, read.books))
+    named = lru_cache(partial(party_text, read.known))
     told_at = lru_cache(65_536)(partial(_told_at, past))
 
     @lru_cache(4_096)

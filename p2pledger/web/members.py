@@ -57,14 +57,12 @@ class Happenings:
 
 def party(look: Look, who: Account) -> PartyAnswer:
     """A party or an account: whose it is, and who acts for it."""
-    row, owner = look.read.books.account(who), party_of(look.read.books, who)
+    row, owner = look.read.books.account(who), party_of(look.read.known, who)
     if row is None:
         raise InvalidInput(f"there is no account {who.hex()}", code="unknown_account")
-    if owner != who and not look.scope.may_read(who):
-        owner = None
     told = None if owner is None else look.read.books.row(Party, owner)
     words = ("", (), "", "") if told is None else (told.name, told.roles, told.lei, told.country)
-    accounts = [one for one in look.read.accounts(who) if one == who or look.scope.may_read(one)]
+    accounts = look.read.accounts(who)
     keys = ", ".join(f"{key.hex()}{'' if weight == 1 else f':{weight}'}" for key, weight in row.policy.keys)
     policy = f"{row.policy.threshold} of {keys}" if look.scope.may_read(who) else ""
     return PartyAnswer(who, owner or b"", *words, policy, tuple(accounts))

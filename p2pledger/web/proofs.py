@@ -81,7 +81,7 @@ class RecordAnswer:
 def record(look: Look, record: RecordName) -> RecordAnswer:
     """A record of any kind that has retired from the state, by its identifier; an instruction also by its reference."""
     found = check_record(_proof(look, record), look.past.genesis.hash)
-    return RecordAnswer(tuple(retired_lines(found, look.read.version)), found.finality.signers)
+    return RecordAnswer(tuple(retired_lines(found, look.scope.known(look.read.version))), found.finality.signers)
 
 
 async def record_proof(errand: Errand, record: RecordName) -> File:

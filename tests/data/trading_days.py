@@ -67,7 +67,10 @@ class TradingDays:
         links["batches_root"] = core.merkle_root(digests)
         made = header(world.height + 1, time_ms, network_id=network_id, protocol_version=NEWEST_RULES, **links)
         outcome = world.outcome(signed, at_ms=time_ms)
-        assert all(receipt.succeeded for receipt in outcome.receipts()), (list(outcome.receipts()), outcome.rules)
+        assert all(receipt.succeeded for receipt in outcome.receipts()), (
+            [each.sentence for each in outcome.receipts()],
+            outcome.rules,
+        )
         self._last = block = Block(made, digests)
         stored = BlockRecord(block.id, block.height, made.view, made.parent, block.encode())
         self._store.commit([*batches, stored, FinalRecord(block.height, block.id)])

@@ -1,14 +1,22 @@
 """Who reads what over HTTP: tokens by themselves, and in an open and a closed network."""
 
+import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
+from typer.main import get_group
+from typer.testing import CliRunner
 
+from p2pledger.cli.app import app
+from p2pledger.cli.oversight import reports
+from p2pledger.cli.usage import narrowed
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.sync import Cluster
+from p2pledger.web.app import RESOURCES
 from p2pledger.web.tokens import LONGEST_MS, Token, read_token
 from tests.web.conftest import CND, CNY, Web, bearer, keypair
 
@@ -124,3 +132,37 @@ def test_nothing_tells_strangers_of_a_trade_or_a_draft(cluster: Cluster, web: We
             False,
             False,
         ], path
+
+
+def test_no_route_or_command_of_a_running_node_shows_a_marked_secret(
+    cluster: Cluster, web: Web, closed: None, tmp_path: Path
+) -> None:
+    """``tests/closed`` asks everything that needs no running node."""
+    ledger, day, mark = cluster.ledger("broker-4"), str(datetime.now(UTC).date()), "MARKED-7"
+    legs = [f"broker-4,broker-3,{CND},73", f"broker-3,broker-4,{CNY},7319.17"]
+    terms = {"origin": "party", "reference": mark, "trade_day": day, "settle_day": day, "tolerance": 0, "leg_count": 2}
+    draft = ledger.draft("instruct", by="broker-4", counterparty="broker-3", legs=legs, **terms)
+    web.post("drafts", draft.sign(keypair(cluster, "broker-4")).encode())
+    for by, other in (("broker-4", "broker-3"), ("broker-3", "broker-4")):
+        done = cluster.ledger(by).market.instruct(by=by, counterparty=other, legs=legs, **terms).check()
+    web.reach(ledger.transfer("broker-4", "broker-3", CNY, "7319.17").check().height)
+    given = {"who": "broker-4", "asset": CNY, "id": draft.id.hex(), "block": done.height, "record": "0" * 64}
+    paths = [each.path.format(**given) for each in RESOURCES if each.is_errand and each.method == "GET"]
+    commands = [("report", name) for name in get_group(reports.app).commands]
+    commands += [("audit", "trail", CND), ("sql", "select * from legs"), ("statement", "broker-4", "--from", day)]
+
+    def shown(reader: str) -> Iterator[str]:
+        token = bearer(web, keypair(cluster, reader), reader)
+        for path in paths:
+            query = f"?first={day}" if path.endswith("statement") else ""
+            yield web.ask(f"/api/v1/{path}{query}", **token)[1].decode("latin-1")
+        options = "--as", reader, "--directory", str(cluster.directory)
+        for words in (*commands, ("export", "all", "--format", "csv", "--out", str(tmp_path / reader))):
+            yield CliRunner().invoke(narrowed(app, words), [*words, *options], catch_exceptions=False).output
+        yield from (path.read_text("utf-8") for path in (tmp_path / reader).rglob("*.csv"))
+
+    side, outsider = (
+        [text for text in shown(name) if re.search(f"{mark}|7,?319.17", text)] for name in ("broker-4", "broker-2")
+    )
+    assert len(side) >= 5
+    assert outsider == []

@@ -194,7 +194,7 @@ def transactions(
             venue, _, code = given.rpartition("=")
             if not venue or not mic_is_valid(code):
                 raise InvalidInput(f"{given!r} is no venue with a MIC", hint="Write it as VENUE-A=XSHG", code="usage")
-            mics[party_text(source.read.books, _party(source, venue))] = code
+            mics[party_text(source.read.known, _party(source, venue))] = code
         firm, unknown = _party(source, party), tuple(field for field in FIELDS if field.known == "no")
         settled = trades(source.past, source.read, source.after, asset=_assets(source, asset), party=firm)
         about = {"after_height": source.after, **source.about, "unknown_fields": plain(unknown)}

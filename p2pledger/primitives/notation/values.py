@@ -288,7 +288,7 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
         return field.zero
     match field:
         case Account():
-            return names.name_of(value) or bytes.hex(value)
+            return (names.name_of(value) if value else "") or bytes.hex(value)
         case AssetName():
             return asset_text(value) if value else ""
         case RegisterCode() | Instrument():

@@ -9,6 +9,7 @@ from typing import Any, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
+from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.marks import is_bookkeeping
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import Refused
@@ -109,8 +110,10 @@ class Step:
     changes: tuple[Change, ...]
 
 
-def step_of(evidence: Evidence) -> Step:
-    header, before, after = evidence.header, Books(evidence.before), Books(evidence.after)
+def step_of(evidence: Evidence, scope: Reader | None = None) -> Step:
+    """Without a ``scope`` it names the owners of all accounts."""
+    header = evidence.header
+    before, after = (Books(scope.known(each) if scope else each) for each in (evidence.before, evidence.after))
     actions = tuple(_action(each, before, after) for each in evidence.transactions)
     gone = {key for table, key in evidence.changed if table is Table.INSTRUCTIONS and not after.read(table, key)}
     shown = [(table, key) for table, key in evidence.changed if table not in _DEPENDANTS or key[:32] not in gone]

@@ -247,8 +247,8 @@ class Past:
             if last == height or not concerns(read, key, row):
                 continue
             sides = {row.by, row.counterparty, *(account for account, _ in participants_of(read.books, key))}
-            if (not by or row.by in (by, *accounts_of(read.books, by))) and (
-                not party or sides & {party, *accounts_of(read.books, party)}
+            if (not by or row.by in (by, *accounts_of(read.known, by))) and (
+                not party or sides & {party, *accounts_of(read.known, party)}
             ):
                 lines.append(instruction(read, Fields((key,), what="instruction", count=1)).line)
                 if len(lines) == _MAX_LINES:

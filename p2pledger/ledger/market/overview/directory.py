@@ -2,17 +2,29 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.parties import Owner
+from p2pledger.ledger.market.holdings.due import Parked
 from p2pledger.ledger.market.reading.access import PAGE, Reading, operations_of, optional
 from p2pledger.ledger.market.reading.readers import is_closed, keepers_of, wants_closed
+from p2pledger.ledger.market.reading.redaction import Redacted
 from p2pledger.ledger.rule import Refused
-from p2pledger.ledger.tables import Party
-from p2pledger.primitives.codec import Fields
+from p2pledger.ledger.tables import Party, Table
+from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import Directory, DirectoryLine, KeeperLine, Readers, Signers
+from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["directory", "readers", "signers"]
+
+_PRIVATE: Final[Mapping[int, Callable[[bytes], bool]]] = {
+    **dict.fromkeys((Table.CONTRACTS, Table.REPOS, Table.CREDIT), lambda key: False),
+    Parked.table: lambda key: key[0] != Parked.kind,
+}
 
 
 def directory(read: Reading, fields: Fields) -> Directory:
@@ -34,16 +46,29 @@ def directory(read: Reading, fields: Fields) -> Directory:
 
 
 def signers(read: Reading, fields: Fields) -> Signers:
-    """Who must sign operations, as their rules say on this state. What cannot be said yet is left out."""
+    """Who must sign operations, as their rules say on this state. What cannot be said yet is left out.
+
+    In a closed network, the sides of a contract, repo, limit or parked task are named only to one of them.
+    """
     accounts: dict[bytes, None] = {}
     for operation in operations_of(fields):
-        try:
-            accounts.update(dict.fromkeys(RULES[type(operation)].must_sign(read.books, operation)))
-        except Refused:
-            continue
-        except InvalidInput as error:  # It would stop the node; other errors only fail the query.
-            raise RuntimeError("a rule is faulty") from error
+        found = _must_sign(read.known, operation)
+        if not read.scope.reads_all:
+            public = _must_sign(Books(Redacted(read.scope.known(read.version), _PRIVATE)), operation)
+            given = encode(operation.values())  # Anybody can name itself in an operation.
+            if not read.scope.may_read_any([each for each in found if each not in given] or (*found, *public)):
+                found = public
+        accounts.update(dict.fromkeys(found))
     return Signers(tuple(accounts))
+
+
+def _must_sign(books: Books, operation: Operation) -> tuple[bytes, ...]:
+    try:
+        return tuple(RULES[type(operation)].must_sign(books, operation))
+    except Refused:
+        return ()
+    except InvalidInput as error:  # It would stop the node; other errors only fail the query.
+        raise RuntimeError("a rule is faulty") from error
 
 
 def readers(read: Reading, fields: Fields) -> Readers:

@@ -21,7 +21,7 @@ from p2pledger.ledger.market.conditions.custody import (
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.instruments import is_mirror
 from p2pledger.ledger.market.conditions.orders import orders_over
-from p2pledger.ledger.market.conditions.parties import holder_of, party_of
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.parties.indexes import SHARES
 from p2pledger.ledger.market.holdings.buckets import encumbrances_of, locked_by
 from p2pledger.ledger.market.lookup import encumbrancer_of
@@ -49,7 +49,7 @@ def positions(read: Reading, fields: Fields) -> Positions:
     """Every holding of an account, or of all accounts of a party, taken apart by bucket."""
     subject = fields.binary("subject", 32)
     lines = tuple(_position_lines(read, subject, b""))
-    return Positions(subject, read.name(party_of(read.books, subject)), lines)
+    return Positions(subject, read.owner_name(subject), lines)
 
 
 def positions_page(read: Reading, fields: Fields) -> PositionsPage:
@@ -60,7 +60,7 @@ def positions_page(read: Reading, fields: Fields) -> PositionsPage:
         return _rank(subject, line.account) + line.asset
 
     page = page_of(_position_lines(read, subject, after), position, after)
-    return PositionsPage(subject, read.name(party_of(read.books, subject)), *page)
+    return PositionsPage(subject, read.owner_name(subject), *page)
 
 
 def _rank(subject: bytes, account: bytes) -> bytes:

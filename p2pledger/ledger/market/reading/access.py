@@ -64,9 +64,18 @@ class Reading:
         row = None if party is None else party_named(self.books, party)
         return "" if row is None else row.name
 
+    @cached_property
+    def known(self) -> Books:
+        """The books without the owners that the reader may not know. Names and filters by party must use these."""
+        return self.books if self.scope.reads_all else Books(self.scope.known(self.version))
+
+    def owner_name(self, account: bytes) -> str:
+        """The name of an account's party; empty if it has none, or the reader may not know it."""
+        return self.name(party_of(self.known, account))
+
     def called(self, account: bytes) -> str:
-        """What people call an account: the name of its party, else how it begins."""
-        return self.name(party_of(self.books, account)) or account.hex()[:16]
+        """The same, or else the account's first digits."""
+        return self.owner_name(account) or account.hex()[:16]
 
     def rows_with(self, kind: type[RowT], value: Value, after: bytes = b"") -> Iterator[tuple[bytes, RowT]]:
         """(key, row) of the rows that may have this value in some field: those whose bytes have the value's.
@@ -145,9 +154,9 @@ class Reading:
             raise NoView("unknown_account", f"there is no account {account.hex()}")
 
     def accounts(self, subject: bytes) -> list[bytes]:
-        """The accounts of a party; of an account that is no party, itself."""
+        """A party's accounts, as far as the reader may know them. An account that is no party stands for itself."""
         self.require_account(subject)
-        return list(accounts_of(self.books, subject)) or [subject]
+        return list(accounts_of(self.known, subject)) or [subject]
 
     def accounts_for(self, what: str, subject: bytes) -> list[bytes]:
         """The same, where he may read what concerns each of them. ``what``: ``the tasks of``."""

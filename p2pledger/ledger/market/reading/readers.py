@@ -37,6 +37,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum
+from functools import cached_property
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
@@ -47,7 +48,8 @@ from p2pledger.ledger.market.conditions.custody import SUPERVISORS, entitled_to,
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.ledger.market.conditions.membership import is_reader
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
-from p2pledger.ledger.tables import Register, Table
+from p2pledger.ledger.market.reading.redaction import Redacted
+from p2pledger.ledger.tables import Asset, Register, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.names import account_named
 
@@ -138,6 +140,25 @@ class Reader:
         """Whether it may read who holds an asset."""
         return self.reads_all or any(map(self._signs_for, self._of_asset(asset)))
 
+    def known(self, state: Readable, asset: bytes | None = None) -> Readable:
+        """Return a state without the owners that the reader may not know, for names and for filters by party.
+
+        It knows an account's owner if it may read the account, one of its holdings, or what it holds of ``asset``.
+        """
+        if self.reads_all:
+            return state
+
+        def knows(account: bytes) -> bool:
+            if self.may_read(account, asset):
+                return True
+            return any(state.get(Table.HOLDINGS, each + account) is not None for each in self._whole_assets)
+
+        return Redacted(state, {Table.OWNERS: knows, Table.PARTY_ACCOUNTS: lambda key: knows(key[32:])})
+
+    @cached_property
+    def _whole_assets(self) -> tuple[bytes, ...]:
+        return tuple(asset for asset, _ in self._books.rows(Asset) if self.may_read_asset(asset))
+
     def may_read_table(self, table: int) -> bool:
         """Whether it may read a table from end to end."""
         return self.reads_all or TABLES[table] is Tells.PUBLIC
@@ -172,7 +193,10 @@ class Reader:
         return TABLES[table] is not Tells.NAMED and self.may_read_row(table, beside)
 
     def require(self, what: str, accounts: Iterable[bytes], asset: bytes | None = None) -> None:
-        """NotEntitled unless it may read what concerns one of these accounts. ``what``: ``the positions of``."""
+        """NotEntitled unless it may read what concerns one of these accounts. ``what``: ``the positions of``.
+
+        The refusal names the accounts, so they must come from the question and not from a record.
+        """
         listed = tuple(accounts)
         if not self.may_read_any(listed, asset):
             raise self.refusal(f"{what} {' and '.join(map(self._called, listed))}")

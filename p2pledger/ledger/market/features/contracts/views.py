@@ -74,7 +74,8 @@ def contract_with_progress(read: Reading, fields: Fields) -> Contracts:
     row = _row(read, identifier)
     if row is None:
         raise NoView("unknown_contract", "there is no such contract")
-    read.scope.require("the contract with", [row.terms.by, row.terms.other])
+    if not read.scope.may_read_any((row.terms.by, row.terms.other)):
+        raise read.scope.refusal(f"contract {row.terms.id.hex()[:8]}")
     return Contracts((), (_line(read, identifier, row),))
 
 

@@ -214,7 +214,9 @@ def cycle_legs(read: Reading, fields: Fields) -> CycleLegs:
     """The legs that a cycle nets; or only those of the instructions that it removed."""
     market = _market(read, fields)
     books, line = _cycle(read, market, fields.integer("cycle", most=2**32 - 1), None)
-    only_removed, after = fields.integer("removed", most=1), optional(fields, "after", 40)
+    only_removed, after = fields.value(), optional(fields, "after", 40)
+    if only_removed not in (0, 1):  # Released clients send a number, and the HTTP API a switch.
+        raise NoView("bad_arguments", "removed is neither true nor false")
     prefix, kept = cycle_id(market, line.number), "settled" if line.settled else "pending"
     lines: list[NettedLeg] = []
     for key, entry in books.rows(Entry, Entry.prefix(prefix), Entry.key(prefix, after) if after else None):

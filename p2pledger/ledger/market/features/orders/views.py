@@ -6,6 +6,7 @@ from itertools import islice
 
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.orders import OrderRow, name_of
+from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.features.orders.indexes import RELEASES
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.primitives.chain.transactions import OPERATIONS
@@ -74,6 +75,8 @@ def explain(read: Reading, fields: Fields) -> Decision:
     if code not in OPERATIONS:
         raise NoView("bad_arguments", f"there is no operation {code}")
     read.require_account(who)
+    if party_of(read.known, who) is None:
+        read.scope.require("the permissions of", [who])  # They would name its owner.
     found = permissions.explain(read.books, read.place, who, code, asset=asset or None, amount=amount)
     return Decision(
         who,

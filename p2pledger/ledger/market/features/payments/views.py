@@ -5,7 +5,6 @@ from __future__ import annotations
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.instruments import is_mirror
 from p2pledger.ledger.market.conditions.money import Attestation, Money
-from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.features.payments.rules import waiting_amount
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.tables import Asset
@@ -109,7 +108,7 @@ def money_supply(read: Reading, fields: Fields) -> MoneySupply:
                 row.decimals,
                 "other" if money is None else money.kind.name.lower(),
                 row.issuer,
-                read.name(party_of(read.books, row.issuer)),
+                read.owner_name(row.issuer),
                 row.issued,
                 row.redeemed,
                 row.circulating,

@@ -62,7 +62,8 @@ def repo(read: Reading, fields: Fields) -> Repos:
     row = read.books.row(RepoRow, RepoRow.key(fields.binary("repo", 32)))
     if row is None:
         raise NoView("unknown_repo", "there is no such repo")
-    read.scope.require("the repo with", [row.seller, row.buyer])
+    if not read.scope.may_read_any((row.seller, row.buyer)):
+        raise read.scope.refusal(f"repo {row.id.hex()[:8]}")
     return Repos((_agreement_line(read, require_agreement(read.books, row.agreement)),), (_line(read, row),), b"")
 
 

@@ -9,7 +9,6 @@ from typing import Final
 from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.orders import orders_over
-from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.conditions.venues import Venue
 from p2pledger.ledger.market.features.settlement.closures import foreseen
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
@@ -125,7 +124,7 @@ def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Stand
         row.rules_version,
         tuple(MomentLine(name, moment.height, moment.time_ms) for name, moment in moments),
         tuple(
-            ParticipantLine(account, read.name(party_of(read.books, account)), said.affirmed, said.held, said.cancels)
+            ParticipantLine(account, read.owner_name(account), said.affirmed, said.held, said.cancels)
             for account, said in participants
         ),
         tuple(orders),

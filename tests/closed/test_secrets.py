@@ -1,0 +1,152 @@
+"""An outsider gets the same answers from two networks that differ only in their secrets.
+
+That also finds a filter or a refusal from which a secret can be inferred. Routes, views and export tables come from
+the code, so new ones are covered. A new kind of parameter needs values in ``candidates``. Routes and commands that
+need a running node are asked in ``tests/web/test_tokens.py``.
+"""
+
+import json
+import re
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from dataclasses import is_dataclass
+from functools import partial
+from itertools import chain, product
+
+import pytest
+
+from p2pledger.data.source import Selection, Source
+from p2pledger.data.tables import TABLES
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.schema.forms import Field, ListOf
+from p2pledger.reports.trail.replay import trail
+from p2pledger.reports.trail.subject import find_subject
+from p2pledger.server.config import load_config
+from p2pledger.server.index.past import Past
+from p2pledger.web.app import RESOURCES
+from p2pledger.web.read_context import Look, refusals
+from p2pledger.web.records import json_of
+from p2pledger.web.resources import Resource
+from tests.closed.secret_market import HIDDEN, VARIANTS, VAULT, Planted, plant
+from tests.ledger.market.market_world import BOND, CASH, ROLES, account
+from tests.ledger.small_market import key
+
+pytestmark = pytest.mark.slow
+
+ACCOUNTS = [VAULT, *map(account, ("alice", "broker", "carol", "sse", "regulator"))]
+KNOWN = {each.hex() for each in (VAULT, HIDDEN, *map(account, ROLES))}
+OF_THE_MACHINE = {"/status", "/network"}
+"""They report sizes and ports, and no account."""
+NOT_PLANTED = ("/transactions/{id}", "/records/{record}", "/views/proposal", "/views/fail_rules")
+"""``tests/web/test_tokens.py`` and ``tests/server/test_record_proofs.py`` ask the first two. The others are public."""
+
+
+@pytest.fixture(scope="module")
+def networks(tmp_path_factory: pytest.TempPathFactory) -> list[Planted]:
+    return [plant(tmp_path_factory.mktemp("closed"), secrets) for secrets in VARIANTS]
+
+
+def candidates(field: Field, planted: Planted) -> list[str]:
+    records = {kind: [each.hex() for each in some] for kind, some in planted.records.items()}
+    every = [each for some in records.values() for each in some]
+    accounts = [each.hex() for each in ACCOUNTS]
+    heights = [str(height) for height in planted.heights[:5]]
+    values = {
+        **records,
+        **dict.fromkeys(("after", "limit", "skip", "amount", "days", "assume", "code"), ()),
+        **dict.fromkeys(("all", "removed"), ("yes", "no")),
+        **dict.fromkeys(("block", "height"), heights),
+        **dict.fromkeys(("record", "id"), every),
+        **dict.fromkeys(("market", "calendar"), ("NET",)),
+        **dict.fromkeys(("cycle", "number", "operation", "first"), ("1",)),
+        "asset": [asset_text(BOND), asset_text(CASH)],
+        "reference": [VARIANTS[0].reference],
+        "settlement": ["settled"],
+        "text": [*every, *accounts, VARIANTS[0].reference, "MARKED", "alice"],
+    }
+    return accounts if type(field).__name__ == "Account" else list(values[field.name])
+
+
+def requests(resource: Resource, planted: Planted) -> Iterator[dict[str, str]]:
+    """All combinations of the required parameters, alone and with each value of each optional one."""
+    values = {each.name: candidates(each, planted) for each in resource.form}
+    required = [name for name in values if name not in resource.defaults]
+    for chosen in product(*(values[name] or ["0"] for name in required)):
+        given = dict(zip(required, chosen, strict=True))
+        yield given
+        yield from ({**given, name: each} for name in resource.defaults for each in values[name])
+
+
+def questions(planted: Planted, look: Look, reader: str) -> Iterator[tuple[str, Callable[[], object]]]:
+    def get(resource: Resource, given: dict[str, str]) -> object:
+        return json_of(resource.respond(look, **resource.values(look, given)), look)
+
+    def export(name: str, party: bytes) -> object:
+        selection = Selection(0, look.height, party=party, key=key(reader).public_key, reader=reader)
+        return list(TABLES[name].rows(Source(look.past, selection)))
+
+    def follow(text: str) -> object:
+        return list(trail(look.past, look.read, find_subject(look.read, text, past=look.past)))
+
+    for resource in RESOURCES:
+        if any(isinstance(each, ListOf) for each in resource.form):
+            for number, probe in enumerate(planted.probes):
+                yield f"{resource.path} {number}", partial(resource.respond, look, operations=(encode(probe.values()),))
+        elif not resource.is_errand and resource.path not in OF_THE_MACHINE:
+            for given in requests(resource, planted):
+                yield f"{resource.path} {given}", partial(get, resource, given)
+    for name, party in product(TABLES, (b"", VAULT, account("alice"))):
+        yield f"export {name} {party.hex()}", partial(export, name, party)
+    for text in (asset_text(BOND), "carol", "alice", VAULT.hex(), *map(bytes.hex, planted.records["instruction"])):
+        yield f"trail {text}", partial(follow, text)
+
+
+def plain(value: object) -> object:
+    if isinstance(value, bytes):
+        return value.hex()
+    return [getattr(value, name) for name in value.__dataclass_fields__] if is_dataclass(value) else str(value)
+
+
+def blanked(text: str, planted: Planted) -> str:
+    """Records are numbered and other hashes blanked, because those of blocks and states depend on everything."""
+    numbers = {each.hex(): f"#{number}" for number, each in enumerate(chain(*planted.records.values()))}
+    text = re.sub("[0-9a-f]{64}", lambda found: found[0] if found[0] in KNOWN else numbers.get(found[0], "#"), text)
+    return re.sub("-[0-9a-f]{16}-", "-#-", text)  # The cursor of an event has the first bytes of its block.
+
+
+def answers(planted: Planted, reader: str) -> dict[str, str]:
+    found = {}
+    with closing(Past.beside(planted.directory)) as past:
+        session = {"key": key(reader).public_key, "session": reader, "config": load_config(planted.directory)}
+        look = Look(past, past.index.height, until_s=time.monotonic() + 3_600, **session)
+        for question, ask in questions(planted, look, reader):
+            try:
+                with refusals():
+                    text = json.dumps(ask(), default=plain)
+            except P2PLedgerError as error:
+                text = f"{error.code}: {error} {error.hint}"
+            found[blanked(question, planted)] = blanked(text, planted)
+    return found
+
+
+@pytest.mark.parametrize("outsider", ["carol", "operator"])
+def test_an_outsider_cannot_tell_the_networks_apart(networks: list[Planted], outsider: str) -> None:
+    one, other = (answers(each, outsider) for each in networks)
+    assert {question: (one[question], other[question]) for question in one if one[question] != other[question]} == {}
+    assert [question for question, text in one.items() if HIDDEN.hex()[:8] in text] == []
+    if outsider == "carol":
+        assert VAULT.hex() in one["/trades {}"], "she gets her own trades"
+
+
+def test_a_regulator_finds_every_secret_by_the_same_questions(networks: list[Planted]) -> None:
+    found = answers(networks[0], "regulator")
+    asked, answered = (
+        {question.split()[0] for question in some} for some in (found, [q for q in found if found[q][0] in "[{"])
+    )
+    assert asked - answered == {*NOT_PLANTED}
+    assert '"alice"' in found["/views/explain " + str({"who": VAULT.hex(), "operation": "1"})]
+    for mark in (HIDDEN.hex(), VARIANTS[0].reference, str(VARIANTS[0].units)):
+        assert sum(mark in text for text in found.values()) > 20
