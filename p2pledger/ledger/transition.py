@@ -61,6 +61,8 @@ from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.ledger.market.features.settlement.fails.waiting import schedule_funded
 from p2pledger.ledger.market.features.validators.elastic import count_block
+from p2pledger.ledger.market.holdings.backlog import note_backdated
+from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.parameters_in_force import capacity_terms, spec_in_force
 from p2pledger.ledger.receipts import Receipt
@@ -246,6 +248,7 @@ def _execute(
             done += columns.count
         last = Books(branch)
         schedule_funded(last, place)
+        note_backdated(last, place, next_due_ms(branch))
         last.post(branch)
         _pay_proposer(branch, header, parameters, fees + branch.fees_taken)
         # One maker can spend only half of the budget, and that must count as a full block.

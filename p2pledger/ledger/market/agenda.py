@@ -83,6 +83,7 @@ def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -
 
 def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDone:
     run = _Run(branch, place, in_bulk and is_compiled(branch))
+    waited_since_ms = next_due_ms(branch)  # Before this block schedules tasks at earlier times.
     run.open_block()
     books = Books(branch)
     schedule_reindexing(books, place)
@@ -113,7 +114,7 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
         spent += run.task(item)
     if place.has(Gate.NO_FAULT_NO_PENALTY):
         books = Books(branch)
-        note_block(books, place, first_due_ms or place.time_ms, next_due_ms(branch))
+        note_block(books, place, waited_since_ms, next_due_ms(branch))
         books.post(branch)
     return DueDone(
         spent, tuple(run.dropped), tuple(run.told), tuple(run.faults), defers_transactions=_is_paused(branch, place)

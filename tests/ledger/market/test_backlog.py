@@ -6,14 +6,16 @@ import pytest
 
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.features.contracts.rows import ContractStatus
+from p2pledger.ledger.market.features.instruments import holder_rules
 from p2pledger.ledger.market.features.netting.cycles import CycleRow, Phase
 from p2pledger.ledger.market.features.settlement.fails.outages import Outages, Watch
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
 from p2pledger.ledger.market.features.settlement.rows import Settlement, expiry_ms
-from p2pledger.ledger.market.holdings.backlog import backlog_of
+from p2pledger.ledger.market.holdings.backlog import MIN_PAUSE_MS, Pause, backlog_of, pauses_since
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.ledger.market import test_fails as fails
@@ -178,6 +180,17 @@ def test_an_outage_counts_although_the_catch_up_takes_many_blocks():
     world.wait_until(at(TODAY, 16, 30))
     busy(world, at(TODAY, 18), 120_000)
     assert fails.charges(world) == []
+
+
+def test_a_count_that_is_scheduled_at_time_zero_neither_hides_nor_lengthens_an_outage(monkeypatch):
+    monkeypatch.setattr(holder_rules, "HOLDING_PAGE", 1)
+    world, _ = failing()
+    busy(world, at(TODAY, 14, 40))
+    world.do(SetHolderRules(account("csdc"), BOND, most_holders=9), "csdc", at_ms=at(TODAY, 14, 40))
+    world.wait_until(at(TODAY, 16, 30))
+    pauses = pauses_since(world.books, world.place, 0, MIN_PAUSE_MS)
+    busy(world, at(TODAY, 18), 1_000)
+    assert (fails.charges(world), pauses) == ([], [Pause(at(TODAY, 14, 40), at(TODAY, 16, 30))])
 
 
 @pytest.mark.parametrize("offers", [0, 14])

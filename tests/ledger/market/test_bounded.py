@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from hashlib import sha256
 
 import pytest
@@ -36,7 +37,7 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.names import AssetKind
 from tests.ledger.market.governance.council import accept, council, proposal, propose, status, told
-from tests.ledger.market.market_world import BOND, CASH, SHARE, World, account, founded, in_bulk
+from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, World, account, founded, in_bulk
 from tests.ledger.market.netting import house
 from tests.ledger.market.test_servicing import announced, fund, market
 from tests.ledger.market.trading import TODAY, at, calendar
@@ -249,6 +250,25 @@ def test_a_permission_applies_before_its_assets_are_flagged(short_pages: None) -
     house.run(world, 0)
     assert {row.flags for _, row in world.books.rows(Asset)} == {AssetFlag.PERMISSIONED}
     assert not permissions.presumed_flags(world.books)
+
+
+def test_flagging_ends_although_a_permission_is_set_in_every_block(short_pages: None) -> None:
+    world = founded(due_per_block=1)
+    for amount in range(1, 9):
+        rule = SetPermission(account("operator"), "rule", Effect.DENY, RoleNumber.ANYBODY, ALICE, (1,))
+        world.do(replace(rule, most_amount=amount), "operator")
+    assert not permissions.presumed_flags(world.books)
+
+
+def test_a_new_scope_lets_flagging_go_on_and_reaches_the_assets_that_it_has_passed(short_pages: None) -> None:
+    world = founded(due_per_block=1)
+    rule = SetPermission(account("operator"), "rule", Effect.DENY, RoleNumber.ANYBODY, ALICE, (1,))
+    for register in [b"CSDC", b"PBOC"] * 3:
+        world.do(replace(rule, register=register), "operator")
+    assert world.row(permissions.Flagging, permissions.Flagging.key()).after > BOND_ACROSS
+    world.do(replace(rule, register=b"ICBC"), "operator")
+    house.run(world, 0)
+    assert [asset for asset, row in world.books.rows(Asset) if row.flags] == [CASH]
 
 
 def test_nothing_moves_until_all_record_dates_have_ended(short_pages: None) -> None:

@@ -124,12 +124,16 @@ _decode_permission = lru_cache(maxsize=4 * MOST_PERMISSIONS)(Permission.decode)
 
 @dataclass(frozen=True, slots=True)
 class Flagging(PartRow):
-    """A single row: the flag PERMISSIONED may be out of date on the assets after this one. Both cores read its key."""
+    """A single row: the flag PERMISSIONED may be out of date on the assets after this one. Both cores read its key.
+
+    ``is_stale``: the scopes have changed during this pass over the assets, so another pass follows.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 110
 
     after: bytes = b""
+    is_stale: bool = False
 
 
 _FLAGGING: Final = Flagging.key()
@@ -325,21 +329,30 @@ class PermissionGuard:
         pass
 
 
-def _flag_assets(books: Books, place: BlockContext | None, permission: Permission) -> None:
-    """Brings the flags of all assets up to date that a permission covers by one of its plain operations."""
-    plain = [operation for operation in permission.operations if operation in PLAIN]
+def _plain_scopes(books: Books) -> set[tuple[str, bytes]]:
+    """Return the instrument class and register of each permission on a plain operation. The flags follow from them."""
+    rows = (row for _, row in permissions_of(books))
+    return {(row.instrument_class, row.register) for row in rows if not PLAIN.isdisjoint(row.operations)}
+
+
+def _flag_assets(
+    books: Books, place: BlockContext | None, before: set[tuple[str, bytes]], *changed: Permission | None
+) -> None:
+    """Update the flags of the assets that the changed permissions cover. ``before``: the scopes before the change."""
+    plain = [(each, min(codes)) for each in changed if each and (codes := PLAIN.intersection(each.operations))]
     if not plain:
         return
     limit = ASSET_PAGE if place is not None and place.has(Gate.PAGED_PERMISSIONS) else None
     assets = [asset for asset, _ in islice(books.rows(Asset), limit)]
-    if place is not None and len(assets) == limit:
-        if books.row(Flagging, _FLAGGING) is None:
+    if place is None or len(assets) != limit:
+        for asset in assets:
+            if any(each.covers(code, class_of(books, asset), register_of(asset)) for each, code in plain):
+                set_asset_flag(books, asset, AssetFlag.PERMISSIONED, is_permissioned(books, asset))
+    elif before != _plain_scopes(books):
+        row = books.row(Flagging, _FLAGGING)
+        if row is None:
             schedule(books, place.time_ms, DueKind.FLAG_ASSETS, NOBODY)
-        books.put(Flagging, _FLAGGING, Flagging())
-        return
-    for asset in assets:
-        if permission.covers(plain[0], class_of(books, asset), register_of(asset)):
-            set_asset_flag(books, asset, AssetFlag.PERMISSIONED, is_permissioned(books, asset))
+        books.put(Flagging, _FLAGGING, Flagging() if row is None else Flagging(row.after, is_stale=bool(row.after)))
 
 
 def put_permission(books: Books, place: BlockContext, operation: SetPermission, *, is_trial: bool = False) -> None:
@@ -364,20 +377,19 @@ def put_permission(books: Books, place: BlockContext, operation: SetPermission, 
         operation.from_ms,
         operation.until_ms,
     )
+    before = _plain_scopes(books)
     books.put(Permission, key, permission)
-    if is_trial:
-        return
-    if present is not None:
-        _flag_assets(books, place, present)
-    _flag_assets(books, place, permission)
+    if not is_trial:
+        _flag_assets(books, place, before, present, permission)
 
 
 def drop_permission(books: Books, name: str, *, is_trial: bool = False, place: BlockContext | None = None) -> None:
     """Takes it away, whoever has set it."""
     present = require_permission(books, name)
+    before = _plain_scopes(books)
     books.put(Permission, permission_key(name), None)
     if not is_trial:
-        _flag_assets(books, place, present)
+        _flag_assets(books, place, before, present)
 
 
 def require_permission(books: Books, name: str) -> Permission:

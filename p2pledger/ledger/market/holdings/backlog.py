@@ -4,6 +4,9 @@ Anybody can cause a backlog, so only a pause between blocks is an outage. The st
 It needs none while each block runs all due tasks, because a late task then proves a pause since its due time. A row
 records the blocks only while due tasks are left over (rules version 5).
 
+A transaction may schedule a task at a time that has passed, so that it goes first or keeps its turn. That time says
+nothing about blocks, so the row records such a block too.
+
 The row is deleted with the backlog. A task must therefore look for pauses since its own due time only: an earlier
 backlog would look like a pause.
 """
@@ -15,6 +18,7 @@ from typing import ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.schema.forms import Formed
@@ -56,14 +60,20 @@ def start_backlog(books: Books, place: BlockContext) -> None:
         books.put(Backlog, _KEY, Backlog(place.time_ms, place.time_ms))
 
 
-def note_block(books: Books, place: BlockContext, first_due_ms: int, next_due_ms: int | None) -> None:
+def note_backdated(books: Books, place: BlockContext, next_due_ms: int | None) -> None:
+    """After a block's transactions: record the block if they have scheduled a task that already looks delayed."""
+    if place.has(Gate.NO_FAULT_NO_PENALTY) and next_due_ms is not None and next_due_ms < place.time_ms - MIN_PAUSE_MS:
+        start_backlog(books, place)
+
+
+def note_block(books: Books, place: BlockContext, first_due_ms: int | None, next_due_ms: int | None) -> None:
     """Update the row after a block's tasks. The due times are those of the queue's head before and after them."""
     row = backlog_of(books)
     if next_due_ms is None or next_due_ms > place.time_ms:
         if row is not None:
             books.put(Backlog, _KEY, None)
         return
-    row = row or Backlog(place.time_ms, min(first_due_ms, place.time_ms))
+    row = row or Backlog(place.time_ms, place.time_ms if first_due_ms is None else min(first_due_ms, place.time_ms))
     pauses = [
         each
         for each in (*row.pauses, Pause(row.last_ms, place.time_ms))

@@ -78,8 +78,11 @@ def flag_assets(books: Books, place: BlockContext, reference: bytes) -> int:
     assets = [asset for asset, _ in islice(books.rows(Asset, after=row.after or None), ASSET_PAGE)]
     for asset in assets:
         set_asset_flag(books, asset, AssetFlag.PERMISSIONED, is_permissioned(books, asset))
-    books.put(Flagging, Flagging.key(), Flagging(assets[-1]) if len(assets) == ASSET_PAGE else None)
-    if len(assets) == ASSET_PAGE:
+    following = (
+        Flagging(assets[-1], row.is_stale) if len(assets) == ASSET_PAGE else Flagging() if row.is_stale else None
+    )
+    books.put(Flagging, Flagging.key(), following)
+    if following is not None:
         schedule(books, place.time_ms, DueKind.FLAG_ASSETS, reference)
     return len(assets)
 
