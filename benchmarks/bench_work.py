@@ -1,8 +1,10 @@
 """Compares execution time with the work that is charged (docs/operating/capacity.md).
 
-    python benchmarks/bench_work.py [--only-blocks] [--block-work 500000] [--steps 3000]
+    python benchmarks/bench_work.py [--only-blocks] [--block-work 500000] [--steps 3000] [--expiring 1000000]
 
-First come full blocks of ordinary, refused and guarded transactions, each executed once, against half a default view.
+First a block forgets many expired transactions.
+
+Then come full blocks of ordinary, refused and guarded transactions, each executed once, against half a default view.
 
 Then each operation runs in the rules in Python. Operations come from the walk of the tests, which meets all of them,
 and from cases at the limits of the rules. The fastest of three tries counts. For each kind the case that comes nearest
@@ -35,7 +37,7 @@ from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.holders import MOST_COUNTED
 from p2pledger.ledger.market.conditions.permissions import MOST_PERMISSIONS
 from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.ledger.tables import Holding, Table, holding_key
+from p2pledger.ledger.tables import Holding, ReplayRow, Table, holding_key, replay_key
 from p2pledger.ledger.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import OPERATIONS, Transfer, read_operation
@@ -235,12 +237,31 @@ def due_settlements() -> Case:
     return Case("a block of due settlements in Python", fastest_us(due), due().due.cost * DUE_WORK)
 
 
+def forgetting(count: int) -> str:
+    """Time the block at whose height all of so many remembered transactions expire, and the release of its parent."""
+    world, row = guarded_world(block_work=500_000), ReplayRow(1, 0, 0).encode()
+    with world.version.branch() as branch:
+        for number in range(count):
+            branch.put(Table.REPLAY, replay_key(world.height, sha256(b"%d" % number).digest()), row)
+        world.version = branch.commit()
+    del branch
+    world.version.root()
+    begun = time.thread_time_ns()
+    child = execute_block(world.version, [], header=next_header(world), spec=world.spec).version
+    executed_ns = time.thread_time_ns()
+    world.version = child
+    block_ms, release_ms = (executed_ns - begun) // 10**6, (time.thread_time_ns() - executed_ns) // 10**6
+    return f"forgetting {count:,} transactions: {block_ms} ms in the block, {release_ms} ms to free them\n"
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--steps", type=int, default=3_000, help="transactions of the walk")
     parser.add_argument("--block-work", type=int, default=500_000, help="the voted limit of the full blocks")
     parser.add_argument("--only-blocks", action="store_true", help="leave out the single operations")
+    parser.add_argument("--expiring", type=int, default=1_000_000, help="transactions that expire at one height")
     options = parser.parse_args()
+    print(forgetting(options.expiring))
     are_fast = full_blocks(options.block_work)
     if options.only_blocks:
         return int(not are_fast)

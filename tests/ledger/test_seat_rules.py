@@ -129,8 +129,10 @@ def test_an_authority_that_seals_two_blocks_of_a_slot_has_no_turn_any_more() -> 
     assert len(poa.authorities(chain.version)) == 4, "somebody must go on"
 
 
-def test_a_delegate_that_seals_two_blocks_of_a_slot_is_elected_no_more() -> None:
+@pytest.mark.parametrize("rules_version", [1, 5])
+def test_a_delegate_that_seals_two_blocks_of_a_slot_is_elected_no_more(rules_version: int) -> None:
     chain = chain_of("dpos")
+    chain.rules_version = rules_version
     culprit = key("node-3").public_key
     assert chain.titles(chain.signed(tx.Report(*seals_against(chain, "node-3", 5)), "alice")) == ["ok"]
     serving = [Schedule.read(chain.version, chain.spec.parameters).serving(slot) for slot in (7, 8)]

@@ -233,7 +233,7 @@ def delegates_show(
     height, tables, headers = trio.run(run)
     if not height:
         raise InvalidInput("no block is final yet", hint="Try again in some seconds", code="not_ready")
-    state = TableReader(tables)
+    state = TableReader({**tables, Table.SHARED: {}})  # Without the ranking, an election reads the stakes.
     schedule = Schedule.read(state, parameters)
     # Worked out here, from the seed and the keys alone: the same as anybody else would.
     order = shuffled([delegate.key for delegate in schedule.delegates], schedule.seed, schedule.round)

@@ -52,12 +52,14 @@ from itertools import islice
 from typing import Final
 
 from p2pledger import core
-from p2pledger.ledger.books import Readable, is_reported, read_row
+from p2pledger.ledger.books import Books, Readable, is_reported, read_row
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.tables import Staked, Table, engine_key
+from p2pledger.ledger.elections.ranking import candidates, rank_next
+from p2pledger.ledger.tables import Table, engine_key
 from p2pledger.primitives.chain.blocks import MAX_PROOF_BYTES, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import COMMITMENT_TAG, SEED_TAG, tagged_hash
@@ -69,7 +71,6 @@ _SERVING: Final = engine_key(2)
 _COMMITMENTS: Final = engine_key(3)
 _REVEALED: Final = engine_key(4)
 _LAST_EPOCH: Final = engine_key(5)
-_PAGE: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -276,25 +277,24 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
     branch.put(Table.ENGINE, _COMMITMENTS, encode((1, sorted(commitments))))
     branch.put(Table.ENGINE, _REVEALED, encode((1, sorted(revealed.items()))))
     _put_records(branch, _SERVING, epoch, tuple(records.values()))
+    if Gate.RANKED_STAKES.applies(header.protocol_version):
+        books = Books(branch)
+        rank_next(books)
+        books.post(branch)
 
 
 def _elected(state: Readable, records: Sequence[Delegate], count: int) -> tuple[bytes, ...]:
     """The keys, in order, of those who serve next, after an epoch with these records."""
     last = set(suspended(records))
-    ranking: list[tuple[bool, int, bytes]] = []
-    after: bytes | None = None
-    while page := state.scan(Table.STAKED, after=after, limit=_PAGE):
-        ranking += [(key in last, -Staked.decode(row).amount, key) for key, row in page]
-        after = page[-1][0]
-    best = list(islice((key for _, _, key in sorted(ranking) if not is_reported(state, key)), count))
+    books = Books(state)
+    best = sorted(islice(candidates(books), count + len(last)), key=lambda key: key in last)[:count]
     if not records or not best:
         return tuple(sorted(best)) or tuple(sorted(delegate.key for delegate in records))
 
     # No more may come or go than a quorum of those before can spare; who is on record goes in any case.
     most = replaceable(len(records))
-    votes = {key: amount for _, amount, key in ranking}
     serving = [delegate.key for delegate in records if not is_reported(state, delegate.key)]
-    outvoted = sorted(set(serving).difference(best), key=lambda key: (key in last, votes.get(key, 0), key))
+    outvoted = sorted(set(serving).difference(best), key=lambda key: (key in last, -books.staked(key).amount, key))
     spared = max(0, len(outvoted) - max(0, most - (len(records) - len(serving))))
     staying = set(serving).difference(outvoted[spared:])
     newcomers = [key for key in best if key not in staying][: min(most, count - len(staying))]

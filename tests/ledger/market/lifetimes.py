@@ -9,7 +9,7 @@ STANDING = {
     "accounts": "Account Asset Holding Lock Register FinalityRow",
     # Validator sets prove old blocks to light clients, and evidence bars a key for good.
     "validators": "ParameterRow ValidatorsRow EvidenceRow RulesRow Native Issued Stake Staked Period Attested "
-    "DecisionRow",
+    "DecisionRow Ranked Ranking",
     "parties": "Party Owner PartyAccount Lookalike Beneficiary Permission Claim Trusted",
     "governance": "ArticleRow MemberRow ReaderRow SuccessorRow VotingRuleRow OperatorRow BylawRow",
     "recovery": "GuardiansRow RecoveryRow RecoveredRow",
@@ -38,7 +38,7 @@ DELETED_WHEN_FINISHED = {
     "settlement": "Statement Search MarketClaim LateLeg UseRow Debt Waiting Watch",
     "offers": "OfferRow",
     "payments": "Waiting",
-    "orders": "OrderOver",
+    "orders": "OrderOver Seizing",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",
     "contracts": "Pledged MarginRow",
     "corporate actions": "RecordDay OpenAction Entitled",

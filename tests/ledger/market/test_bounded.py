@@ -9,7 +9,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.ledger.books import Books, validators_in_force
-from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.conditions import held, permissions
 from p2pledger.ledger.market.conditions.claims import HolderRules
 from p2pledger.ledger.market.conditions.holders import Counting, HolderSum, Merging, holder_count, sum_of
 from p2pledger.ledger.market.conditions.parties import MOST_ACCOUNTS, PartyAccount
@@ -18,6 +18,7 @@ from p2pledger.ledger.market.features.governance import members
 from p2pledger.ledger.market.features.instruments import holder_rules
 from p2pledger.ledger.market.features.netting import rules as netting_rules
 from p2pledger.ledger.market.features.netting.cycles import Phase
+from p2pledger.ledger.market.features.orders import limits, shares
 from p2pledger.ledger.market.features.parties import permissions as permission_rules
 from p2pledger.ledger.market.features.parties import registration
 from p2pledger.ledger.tables import Account, Asset, AssetFlag, Holding, Party, Table, validators_key
@@ -347,6 +348,9 @@ def test_the_walk_mixes_unfinished_counts_and_flags_with_everything(monkeypatch:
     monkeypatch.setattr(registration, "MERGE_PAGE", 1)
     monkeypatch.setattr(permissions, "ASSET_PAGE", 2)
     monkeypatch.setattr(permission_rules, "ASSET_PAGE", 2)
+    monkeypatch.setattr(held, "MAX_SPOTS", 1)
+    monkeypatch.setattr(limits, "MAX_CUSTOMERS_AT_ONCE", 0)
+    monkeypatch.setattr(shares, "SHARE_PAGE", 1)
     tally = Tally()
     walk_leg(28, 1, 400, tally)
     assert tally.worked["count_holders"]

@@ -217,7 +217,7 @@ def test_the_same_instruction_over_two_assets_is_not_counted_twice(home: Househo
         (order_rules, "_MOST_SPREAD", {"power": Power.FREEZE, "party": ALICE}),
         (
             order_rules,
-            "_MOST_TOGETHER",
+            "MAX_ACCOUNTS_TOGETHER",
             {"power": Power.PARTIAL_FREEZE, "party": ALICE, "asset": BOND, "quantity": 5, "catches_later": True},
         ),
         (takings, "_MOST_LOOKS", {"power": Power.CLAWBACK, "party": ALICE, "target": CSDC}),

@@ -11,25 +11,37 @@ it names. Therefore:
 * the result does not depend on the sequence in which orders with the same buckets are made or lifted.
 
 The table in ``powers.py`` decides, by bucket, whether a held unit may leave its spot.
+
+A holder can have any number of locks and encumbrances. From rules version 5 on, one evaluation reads ``MAX_SPOTS`` of
+them and the spot in question. The other units count as one last lock for an order that names no buckets, so its
+quantity stays in the holding. An order that names buckets does not count them, and so holds more elsewhere, never less.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
+from itertools import chain, islice, product
+from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import allocated
-from p2pledger.ledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, rows_over
+from p2pledger.ledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOver, OrderRow, rows_over
 from p2pledger.ledger.market.conditions.parties import accounts_of, party_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in, encumbrances_of, locked_by
-from p2pledger.ledger.rule import BlockContext, require_account, require_asset
-from p2pledger.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
+from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.reasons import Reason
 
 __all__ = ["Held", "holds_on"]
+
+MAX_SPOTS: Final = 256
+_UNREAD_SPOT: Final = Spot(Bucket.LOCKED, NOBODY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,75 +76,120 @@ class _Hold:
 
 
 class _Spots:
-    """The spots of a holding, each bucket read when it is first looked at: most orders end in the free units.
+    """The spots of an asset's holdings, read when an order first goes beyond the free units: most orders end there."""
 
-    Somebody may have many thousands of locks and escrows, and who is under an order may go on making them.
-    """
+    def __init__(self, books: Books, asset: bytes, limit: int | None, asked: tuple[bytes, Spot] | None) -> None:
+        self._books, self._asset, self._limit, self._asked = books, asset, limit, asked
+        self._read: dict[bytes, dict[Bucket, list[tuple[Spot, int]]]] = {}
+        self.unread: dict[bytes, int] = {}
+        """By account: the encumbered units beyond the limit."""
 
-    def __init__(self, books: Books, asset: bytes, account: bytes) -> None:
-        self._books, self._asset, self._account = books, asset, account
-        self._others: dict[Bucket, list[tuple[Spot, int]]] | None = None
-        self._read: dict[Bucket, list[tuple[Spot, int]]] = {}
-
-    def in_bucket(self, bucket: Bucket) -> list[tuple[Spot, int]]:
-        """As ``spots_of``, for one bucket."""
-        if bucket not in self._read:
-            self._read[bucket] = self._look(bucket)
-        return self._read[bucket]
-
-    def _look(self, bucket: Bucket) -> list[tuple[Spot, int]]:
-        books, asset, account = self._books, self._asset, self._account
+    def reached(self, order: OrderRow, account: bytes, bucket: Bucket) -> list[tuple[Spot, int]]:
+        """Return the spots of a bucket that an order reaches, by reference, with their amounts."""
         if bucket is Bucket.FREE:
-            free = books.holding(asset, account).free
+            free = self._books.holding(self._asset, account).free
             return [(FREE_SPOT, free)] if free else []
-        if bucket is Bucket.LOCKED:
-            return list(locked_by(books, asset, account))
-        if self._others is None:
-            self._others = {}
-            for spot, amount in encumbrances_of(books, asset, account):
-                self._others.setdefault(spot.bucket, []).append((spot, amount))
-        return self._others.get(bucket, [])
+        if account not in self._read:
+            self._read[account] = self._look(account)
+        spots = self._read[account].get(bucket, [])
+        if bucket is Bucket.LOCKED and not order.consumes and account in self.unread:
+            return [*spots, (_UNREAD_SPOT, self.unread[account])]
+        return spots
+
+    def _look(self, account: bytes) -> dict[Bucket, list[tuple[Spot, int]]]:
+        books, asset = self._books, self._asset
+        if not (locked := books.holding(asset, account).locked):
+            return {}
+        every = chain(locked_by(books, asset, account), encumbrances_of(books, asset, account))
+        spots = dict(islice(every, self._limit))
+        if self._limit is not None:
+            self._limit -= len(spots)
+        if self._asked is not None and self._asked[0] == account and self._asked[1] != FREE_SPOT:
+            spots.setdefault(self._asked[1], amount_in(books, asset, account, self._asked[1]))
+        if unread := locked - sum(spots.values()):
+            self.unread[account] = unread
+        by_bucket: dict[Bucket, list[tuple[Spot, int]]] = {}
+        for spot, amount in spots.items():
+            by_bucket.setdefault(spot.bucket, []).append((spot, amount))
+        return by_bucket
+
+
+def _spot_limit(place: BlockContext) -> int | None:
+    return MAX_SPOTS if place.has(Gate.BOUNDED_ORDERS) else None
 
 
 def holds_on(books: Books, place: BlockContext, asset: bytes, account: bytes, only: Spot | None = None) -> list[Held]:
     """The units of a holding that orders hold at this time, spot by spot in the order in which orders were served.
 
-    With ``only`` those in this spot; then no more is looked at than that needs.
+    With ``only`` those in this spot. Without it every spot may be read, so that is for views, not for rules.
     """
-    over = list(rows_over(books, asset, account))
-    if not any(row.holds or row.all_hold for _, _, _, row in over):
+    asked = None if only is None else (account, only)
+    spots = _Spots(books, asset, None if only is None else _spot_limit(place), asked)
+    return [held for each, held in _serve(books, place, asset, [account], spots, asked) if each == account]
+
+
+def parts_to_hold(
+    books: Books, place: BlockContext, order: OrderRow, asset: bytes, accounts: list[bytes]
+) -> dict[bytes, int]:
+    """Split a new order's quantity among accounts: bucket by bucket, first units that no order holds, then the others.
+
+    Units that are held already count too, for the day on which the earlier order is lifted.
+    """
+    spots, held = _Spots(books, asset, _spot_limit(place), None), Counter[tuple[bytes, Spot]]()
+    for account, item in _serve(books, place, asset, accounts, spots, None):
+        held[account, item.spot] += item.amount
+    parts, left = dict.fromkeys(accounts, 0), order.quantity
+    for counts_held, bucket, account in product((False, True), order.buckets, accounts):
+        for spot, amount in spots.reached(order, account, bucket) if left else ():
+            part = min(left, held[account, spot] if counts_held else amount - held[account, spot])
+            parts[account] += part
+            left -= part
+    if left and order.consumes and set(order.consumes) != {Bucket.FREE} and spots.unread.keys() & parts.keys():
+        raise Refused(Reason.ORDER_TOO_WIDE, rule=f"over {MAX_SPOTS} locks and encumbrances: name no buckets")
+    return {account: part for account, part in parts.items() if part}
+
+
+def _serve(
+    books: Books,
+    place: BlockContext,
+    asset: bytes,
+    accounts: list[bytes],
+    spots: _Spots,
+    asked: tuple[bytes, Spot] | None,
+) -> list[tuple[bytes, Held]]:
+    """Serve the orders over accounts of one party. Return the holds with their accounts; if ``asked``, only those."""
+    over = list(rows_over(books, asset, accounts[0]))
+    if len(accounts) == 1 and not any(row.holds or row.all_hold for _, _, _, row in over):
         return []
-    accounts = [account]
     if any(0 < row.all_hold < EVERYTHING for _, _, _, row in over):
         # A quantity over a party is one over all of its accounts together: they are looked at together.
-        party = party_of(books, account)
+        party = party_of(books, accounts[0])
         assert party is not None, "the state is broken: an order over a party reaches an account of nobody"
         accounts = list(accounts_of(books, party))
-        known = {(order, subject, named) for order, subject, named, _ in over}
-        for other in accounts:
-            if other != account:
-                more = rows_over(books, asset, other)
-                over += [item for item in more if item[:3] not in known and item[1] == other]
-    spots = {each: _Spots(books, asset, each) for each in accounts}
+    if len(accounts) > 1:
+        listed = {item[:3] for item in over}
+        for other, named in product(accounts, (asset, EVERY_ASSET)):
+            more = ((key[48:], other, named, row) for key, row in books.rows(OrderOver, other + named))
+            over += [item for item in more if item[:3] not in listed]
     taken: dict[tuple[bytes, Spot], int] = {}
     held_of = dict.fromkeys(accounts, 0)
-    left_only = None if only is None else amount_in(books, asset, account, only)
+    left_asked = None if asked is None else amount_in(books, asset, *asked)
     exhausted: set[tuple[bytes, Bucket]] = set()
-    result: list[Held] = []
+    result: list[tuple[bytes, Held]] = []
 
     def hold_in(hold: _Hold, each: bytes, spot: Spot, amount: int, wanted: int, outcome: Outcome) -> int:
-        nonlocal left_only
+        nonlocal left_asked
         part = min(wanted, amount - taken.get((each, spot), 0))
         if part:
             taken[each, spot] = taken.get((each, spot), 0) + part
             held_of[each] += part
-            if each == account and only in (None, spot):
-                result.append(Held(hold.identifier, spot, part, outcome))
-                left_only = None if left_only is None else left_only - part
+            if asked in (None, (each, spot)):
+                result.append((each, Held(hold.identifier, spot, part, outcome)))
+                left_asked = None if left_asked is None else left_asked - part
         return part
 
     for hold in sorted(_holds(books, place, over, tuple(accounts)), key=lambda hold: hold.turn):
-        if left_only == 0:
+        if left_asked == 0:
             break
         wanted = hold.quantity
         if hold.base < EVERYTHING:
@@ -141,24 +198,23 @@ def holds_on(books: Books, place: BlockContext, asset: bytes, account: bytes, on
         buckets = (Bucket.FREE,) if hold.order.takes else hold.order.buckets
         power = Power.PARTIAL_FREEZE if hold.order.takes else hold.order.power
         buckets = tuple(bucket for bucket in buckets if TABLE[bucket, power] is not Outcome.REFUSED)
-        if only is not None and wanted == EVERYTHING:
+        if asked is not None and wanted == EVERYTHING:
             # It holds all that is left in its buckets, however much that is. Those behind it have no base, so that
             # they need not know how much.
-            if only.bucket in buckets and account in hold.accounts:
-                there = amount_in(books, asset, account, only)
-                hold_in(hold, account, only, there, wanted, TABLE[only.bucket, power])
-            exhausted.update((each, bucket) for each in hold.accounts for bucket in buckets)
+            account, spot = asked
+            if spot.bucket in buckets and account in hold.accounts:
+                hold_in(hold, account, spot, amount_in(books, asset, *asked), wanted, TABLE[spot.bucket, power])
+            exhausted.update(product(hold.accounts, buckets))
             continue
-        for bucket in buckets:
-            for each in hold.accounts:
-                if not wanted or left_only == 0:
+        for bucket, each in product(buckets, hold.accounts):
+            if not wanted or left_asked == 0:
+                break
+            if (each, bucket) in exhausted:
+                continue
+            for spot, amount in spots.reached(hold.order, each, bucket):
+                wanted -= hold_in(hold, each, spot, amount, wanted, TABLE[bucket, power])
+                if not wanted or left_asked == 0:
                     break
-                if (each, bucket) in exhausted:
-                    continue
-                for spot, amount in spots[each].in_bucket(bucket):
-                    wanted -= hold_in(hold, each, spot, amount, wanted, TABLE[bucket, power])
-                    if not wanted or left_only == 0:
-                        break
     return result
 
 

@@ -6,13 +6,15 @@ house first, in the same transaction if necessary.
 
 Only a regulatory order takes units without consent. If the remaining free units do not cover the shares, all
 beneficiaries lose pro rata, with odd units assigned by largest remainder: none has a better right to the pool than
-another (compare Uniform Commercial Code, section 8-503 (b)).
+another (compare Uniform Commercial Code, section 8-503 (b)). If they are many, a scheduled task takes their parts
+(``features/orders/shares.py``), and transactions that would change a share wait for it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from hashlib import sha256
+from typing import TYPE_CHECKING, ClassVar, Final
 
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
@@ -29,7 +31,8 @@ from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.ledger.tables import NOBODY, AccountFlag
+from p2pledger.ledger.tables import NOBODY, AccountFlag, PartRow, Table
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["HOUSE_RULE", "OmnibusGuard", "credit_customer", "in_proportion", "reallocate", "require_unordered"]
@@ -39,6 +42,45 @@ if not TYPE_CHECKING:
 
 HOUSE_RULE: Final = "an omnibus account disposes of the house's part"
 """Name of the rule, as refusals carry it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Seizing(PartRow):
+    """Under ``seizing_id``: an order takes ``loss`` from shares that summed to ``total``.
+
+    The customers up to ``after`` had shares of ``seen``, and have lost ``taken``.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 147
+
+    account: bytes
+    asset: bytes
+    target: bytes
+    loss: int
+    total: int
+    after: bytes = NOBODY
+    seen: int = 0
+    taken: int = 0
+
+
+def seizing_id(account: bytes, asset: bytes) -> bytes:
+    return sha256(account + asset).digest()
+
+
+def _defer_if_seizing(books: Books, account: bytes, asset: bytes) -> bool:
+    """Return whether a seizure of shares is unfinished. Defer the transaction then, unless it began the seizure."""
+    key = Seizing.key(seizing_id(account, asset))
+    if books.row(Seizing, key) is None:
+        return False
+    books.is_deferred |= (Seizing.table, key) not in books.written()
+    return True
+
+
+def require_no_seizure(books: Books, account: bytes, asset: bytes) -> None:
+    """Defer a transaction until an unfinished seizure of shares has ended; refuse the one that began it."""
+    if _defer_if_seizing(books, account, asset):
+        raise Refused(Reason.ORDER_STOPS, rule="shares are being seized: needs a separate transaction")
 
 
 def _set_share(books: Books, account: bytes, asset: bytes, party: bytes, amount: int) -> None:
@@ -66,6 +108,7 @@ def credit_customer(books: Books, account: bytes, money: bytes, customer: bytes,
     """Money that has just come in for a customer becomes his share, as far as no order has caught it."""
     amount = min(amount, books.holding(money, account).free - allocated(books, account, money))
     if amount > 0 and is_omnibus(books, account):
+        _defer_if_seizing(books, account, money)  # The new share must not bear an earlier loss.
         reallocate(books, account, money, b"", customer, amount)
 
 
@@ -121,6 +164,7 @@ def require_unordered(
     books: Books, place: BlockContext, account: bytes, asset: bytes, source: bytes, amount: int
 ) -> None:
     """``order_stops`` where an order reaches the source, or holds so much in the account that the rest is too small."""
+    require_no_seizure(books, account, asset)
     if source:
         for identifier in orders.orders_over(books, asset, source):
             order = books.row(orders.OrderRow, identifier)

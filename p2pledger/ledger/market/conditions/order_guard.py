@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.orders import (
     EVERYTHING,
@@ -34,6 +35,7 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import Reason
@@ -68,14 +70,17 @@ class OrderGuard:
         """Units may always come in: whoever is under an order may be paid."""
 
     def moved(self, books: Books, place: BlockContext, movement: Movement) -> Iterator[Movement]:
+        amount = movement.amount
         if movement.source is not None:
             _lower_bases(books, place, movement.asset, movement.source)
             if movement.source_spot != FREE_SPOT:
-                yield from _follow(books, place, movement, movement.source)
+                for seized in _follow(books, place, movement, movement.source):
+                    amount -= seized.amount if place.has(Gate.UNITS_ARE_SEIZED_ONCE) else 0
+                    yield seized
         if movement.target is not None and movement.cause is not Cause.ORDER and movement.target_spot == FREE_SPOT:
             if movement.source_spot.bucket is Bucket.SETTLING and movement.target != movement.source:
                 _hold_proceeds(books, place, movement, movement.target)
-            yield from _catch_credit(books, place, movement, movement.target)
+            yield from _catch_credit(books, place, movement.asset, movement.target, amount)
 
 
 def _lower_bases(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
@@ -137,10 +142,15 @@ def _hold_proceeds(books: Books, place: BlockContext, movement: Movement, accoun
             change_over(books, place, identifier, account, asset, replace(over, holds=over.holds + share, base=base))
 
 
-def _catch_credit(books: Books, place: BlockContext, movement: Movement, account: bytes) -> Iterator[Movement]:
+def catchable(books: Books, place: BlockContext, asset: bytes, account: bytes) -> int:
+    """Return the free units that an order can take without touching a customer's share. New units are among them."""
+    free = books.holding(asset, account).free
+    return max(0, free - allocated(books, account, asset)) if place.has(Gate.PAGED_SEIZURES) else free
+
+
+def _catch_credit(books: Books, place: BlockContext, asset: bytes, account: bytes, amount: int) -> Iterator[Movement]:
     """What came in goes on to the targets of orders that catch later credits, the eldest first."""
-    asset = movement.asset
-    left = min(movement.amount, books.holding(asset, account).free)
+    left = min(amount, catchable(books, place, asset, account))
     for identifier, subject, named, order, found in takes_of(books, place, asset, account):
         wanted = found.all_take or found.takes
         part = min(left, wanted)

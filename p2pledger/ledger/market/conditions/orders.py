@@ -32,6 +32,7 @@ from p2pledger.ledger.market.holdings.flags import set_account_flag, set_asset_f
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag, Table, TableRow, fields_of
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Value, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -70,6 +71,9 @@ EVERYTHING: Final = U64_MAX
 
 EVERY_ASSET: Final = bytes(16)
 """No asset: where an order is about all of them."""
+
+MAX_ACCOUNTS_TOGETHER: Final = 256
+"""Most accounts of a party over which one quantity is held: all are looked at whenever one of them moves units."""
 
 
 class OrderStatus(IntEnum):
@@ -353,17 +357,32 @@ def _refresh_all(books: Books, subject: bytes, asset: bytes) -> None:
         reached = any(True for _ in books.rows(OrderOver, NOBODY + asset))
         set_asset_flag(books, asset, AssetFlag.ORDERED, reached)
         return
+    is_reached = _reaches_party(books, subject)
     for account in list(accounts_of(books, subject)):
-        refresh_account(books, account)
+        set_account_flag(books, account, AccountFlag.ORDERED, is_reached or _reaches_account(books, account))
+
+
+def _reaches_account(books: Books, account: bytes) -> bool:
+    return any(row.reaches_account for _, row in books.rows(OrderOver, account))
+
+
+def _reaches_party(books: Books, party: bytes) -> bool:
+    return any(row.reaches_all for _, row in books.rows(OrderOver, party))
 
 
 def refresh_account(books: Books, account: bytes) -> None:
     """Sets or clears an account's flag by what lies over it and its party: after orders change, and owners do."""
-    reached = any(row.reaches_account for _, row in books.rows(OrderOver, account))
     party = party_of(books, account)
-    if party is not None and not reached:
-        reached = any(row.reaches_all for _, row in books.rows(OrderOver, party))
+    reached = _reaches_account(books, account) or (party is not None and _reaches_party(books, party))
     set_account_flag(books, account, AccountFlag.ORDERED, reached)
+
+
+def require_room_for_account(books: Books, place: BlockContext, party: bytes, count: int) -> None:
+    """Refuse another account to a party that has ``count``, if an order holds one quantity over as many as it may."""
+    if count >= MAX_ACCOUNTS_TOGETHER and place.has(Gate.BOUNDED_ORDERS):
+        for key, row in books.rows(OrderOver, party):
+            if 0 < row.all_hold < EVERYTHING:
+                raise Refused(Reason.ORDER_STOPS, rule=name_of(key[48:]))
 
 
 def taking(books: Books, order: OrderRow, asset: bytes, account: bytes, amount: int) -> Iterator[Movement]:

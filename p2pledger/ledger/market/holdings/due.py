@@ -61,6 +61,7 @@ class DueKind(IntEnum):
     COUNT_HOLDERS = 62
     MERGE_HOLDER = 63
     FLAG_ASSETS = 64
+    SEIZE_SHARES = 74
 
 
 @dataclass(frozen=True, slots=True)

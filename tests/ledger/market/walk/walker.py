@@ -128,7 +128,7 @@ class Walker:
         stage = self.stage
         self.send([], stage.now_ms + days * DAY_MS)
         for _ in range(_MAX_CATCH_UP):
-            if (next_work_ms(stage.version) or 2**64) > stage.now_ms + 1:
+            if (due_ms := next_work_ms(stage.version)) is None or due_ms > stage.now_ms + 1:
                 break
             self.send([], stage.now_ms + 1)
 

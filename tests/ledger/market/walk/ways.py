@@ -48,6 +48,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
 )
 from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.conditions.money import Money
+from p2pledger.ledger.market.conditions.omnibus import Seizing
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.conditions.parties import accounts_of
 from p2pledger.ledger.market.features.contracts.execution import ContractRow, MarginRow
@@ -204,6 +205,9 @@ class _Walked:
                     self._settlement(item.reference)
                 case DueKind.RETURN_COMMITTED:
                     self._committed_out(self.row(Position, Position.key(item.reference)))
+                case DueKind.SEIZE_SHARES:
+                    row = self.row(Seizing, Seizing.key(item.reference))
+                    self.found.leave(row.asset, row.account, FREE, row.loss - row.taken)
                 case DueKind.OFFER_EXPIRY:
                     self._offer_back(item.reference)
                 case DueKind.ESCROW_EXPIRY:

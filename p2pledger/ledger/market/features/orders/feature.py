@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger.ledger.market.conditions.omnibus import Seizing
 from p2pledger.ledger.market.conditions.orders import OrderOver, OrderRow
 from p2pledger.ledger.market.feature import (
     Feature,
@@ -15,6 +16,7 @@ from p2pledger.ledger.market.features.orders import indexes, reports, views
 from p2pledger.ledger.market.features.orders.invariants import check_orders
 from p2pledger.ledger.market.features.orders.retention import RETENTIONS
 from p2pledger.ledger.market.features.orders.rules import RULES, expire_order
+from p2pledger.ledger.market.features.orders.shares import seize_shares
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import (
@@ -35,9 +37,9 @@ _NO_DEBT: Final = NotApplicable("an order stops or takes units by itself, and cr
 
 ORDERS: Final = Feature(
     name="orders",
-    rows=(OrderRow, OrderOver),
+    rows=(OrderRow, OrderOver, Seizing),
     rules=RULES,
-    scheduled_tasks={DueKind.ORDER_EXPIRY: expire_order},
+    scheduled_tasks={DueKind.ORDER_EXPIRY: expire_order, DueKind.SEIZE_SHARES: seize_shares},
     views=(
         View("orders", views.orders, (Reference("after", optional=True),), Tells.OWN),
         View("order_records", views.order_records, (Reference("after", optional=True),), Tells.OWN),

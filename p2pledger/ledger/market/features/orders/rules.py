@@ -12,10 +12,11 @@ from typing import Any, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
-from p2pledger.ledger.market.conditions.held import holds_on
+from p2pledger.ledger.market.conditions.held import parts_to_hold
 from p2pledger.ledger.market.conditions.orders import (
     EVERY_ASSET,
     EVERYTHING,
+    MAX_ACCOUNTS_TOGETHER,
     AppealRow,
     OrderOver,
     OrderRow,
@@ -24,15 +25,16 @@ from p2pledger.ledger.market.conditions.orders import (
     change_over,
     end_order,
     name_of,
-    spots_of,
 )
 from p2pledger.ledger.market.conditions.parties import accounts_of, has_role, party_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
+from p2pledger.ledger.market.features.orders.limits import OrderLimits
 from p2pledger.ledger.market.features.orders.seizure import holdings_in, subject_of, take_all
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.ledger.tables import NOBODY, Table
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
@@ -45,8 +47,7 @@ __all__ = ["RULES", "expire_order"]
 
 _MOST_SPREAD: Final = 512
 """Most holdings over which one freeze is spread that does not catch later credits."""
-_MOST_TOGETHER: Final = 256
-"""Most accounts of a party over which one quantity is held: all are looked at whenever one of them moves units."""
+_ACCOUNTS_A_UNIT: Final = 16
 _MOST_APPEALS: Final = 64
 """Most appeals against one order."""
 
@@ -110,11 +111,14 @@ class OrderRule:
         books.put(OrderRow, identifier, order)
         if order.expires_ms:
             schedule(books, min(order.expires_ms + 1, U64_MAX), DueKind.ORDER_EXPIRY, identifier)
+        limits = OrderLimits(books, place)
         if not order.takes:
             _freeze(books, place, identifier, order)
+            limits.require_room(_require_order(books, identifier))
             return
-        effects = take_all(books, place, identifier, order)
+        effects = take_all(books, place, identifier, order, limits)
         order = replace(_require_order(books, identifier), effects=effects)
+        limits.require_room(order)
         books.put(OrderRow, identifier, order)
         if not order.over and order.status is OrderStatus.STANDING:
             end_order(books, place, identifier, order, OrderStatus.EXECUTED)
@@ -205,7 +209,7 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
         subject, all_accounts = subject_of(order)
         if all_accounts:
             under = accounts_under(books, subject)
-            if quantity < EVERYTHING and len(under) > _MOST_TOGETHER:
+            if quantity < EVERYTHING and len(under) > MAX_ACCOUNTS_TOGETHER:
                 raise Refused(Reason.ORDER_TOO_WIDE)
     else:
         subject, all_accounts = NOBODY, True
@@ -215,38 +219,16 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
         return
     spread = 0
     for asset, accounts in list(holdings_in(books, order)):
-        for account, amount in _shares(books, place, order, asset, accounts, quantity).items():
-            spread += 1
+        is_all = quantity == EVERYTHING
+        parts = dict.fromkeys(accounts, EVERYTHING) if is_all else parts_to_hold(books, place, order, asset, accounts)
+        spread += len(parts)
+        if spread > _MOST_SPREAD:
+            raise Refused(Reason.ORDER_TOO_WIDE)
+        for account, amount in parts.items():
             row = OrderOver(holds=amount, base=books.holding(asset, account).total)
             change_over(books, place, identifier, account, asset, row)
-    if spread > _MOST_SPREAD:
-        raise Refused(Reason.ORDER_TOO_WIDE)
     if not spread:
         raise Refused(Reason.ORDER_SHORT)
-
-
-def _shares(
-    books: Books, place: BlockContext, order: OrderRow, asset: bytes, accounts: list[bytes], quantity: int
-) -> dict[bytes, int]:
-    """How much of the quantity each holding bears: bucket by bucket, of units that no order holds yet; then of others.
-
-    What is held already is borne as well, for the day on which the order before is lifted.
-    """
-    if quantity == EVERYTHING:
-        return dict.fromkeys(accounts, EVERYTHING)
-    borne = dict.fromkeys(accounts, 0)
-    spots = {account: spots_of(books, asset, account) for account in accounts}
-    held = {account: holds_on(books, place, asset, account) for account in accounts}
-    for counts_held in (False, True):
-        for bucket in order.buckets:
-            for account in accounts:
-                for spot, amount in spots[account]:
-                    if spot.bucket is bucket:
-                        kept = sum(item.amount for item in held[account] if item.spot == spot)
-                        part = min(quantity, kept if counts_held else amount - kept)
-                        borne[account] += part
-                        quantity -= part
-    return {account: amount for account, amount in borne.items() if amount}
 
 
 class AppealRule:
@@ -295,12 +277,14 @@ def _concerns(books: Books, order: OrderRow, party: bytes) -> bool:
 
 
 def expire_order(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: expires an order. The cost is the number of subjects that it affected."""
+    """Scheduled task: expires an order. The cost is the number of its rows, and a part of its party's accounts."""
     order = books.row(OrderRow, reference)
     if order is None or order.status is not OrderStatus.STANDING:
         return 1
     end_order(books, place, reference, order, OrderStatus.EXPIRED)
-    return max(1, len(order.over))
+    is_wide = order.party and not order.account and place.has(Gate.BOUNDED_ORDERS)
+    accounts = sum(1 for _ in accounts_of(books, order.party)) if is_wide else 0
+    return max(1, len(order.over)) + accounts // _ACCOUNTS_A_UNIT
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({Order: OrderRule(), Appeal: AppealRule()})

@@ -25,6 +25,8 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.omnibus import require_no_seizure
+from p2pledger.ledger.market.conditions.order_guard import catchable
 from p2pledger.ledger.market.conditions.orders import (
     EVERY_ASSET,
     EVERYTHING,
@@ -38,12 +40,13 @@ from p2pledger.ledger.market.conditions.orders import (
     change_over,
     end_order,
     over_key,
-    spots_of,
     taking,
 )
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.ledger.market.feature import Encumbrancer
+from p2pledger.ledger.market.features.orders.limits import OrderLimits
+from p2pledger.ledger.market.features.orders.shares import begin_seizing
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.lookup import encumbrancer_of
@@ -83,7 +86,9 @@ def holdings_in(books: Books, order: OrderRow) -> Iterator[tuple[bytes, list[byt
             yield asset, holding
 
 
-def take_all(books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> tuple[Effect, ...]:
+def take_all(
+    books: Books, place: BlockContext, identifier: bytes, order: OrderRow, limits: OrderLimits | None = None
+) -> tuple[Effect, ...]:
     """Takes what the order takes now, attaches it to what it has to wait for, and says what it did.
 
     ``out_of_reach`` (naming bucket and power) where it meets a cell that refuses; ``order_short`` where less is in
@@ -91,7 +96,7 @@ def take_all(books: Books, place: BlockContext, identifier: bytes, order: OrderR
     """
     effects: list[Effect] = []
     waits: dict[tuple[bytes, bytes], list[Attachment]] = {}
-    left = order.quantity or EVERYTHING
+    left, limits = order.quantity or EVERYTHING, limits or OrderLimits(books, place)
     # Without this, more units can be attached than a spot holds, and the negative rest cannot be stored.
     is_exact = place.has(Gate.EXPIRED_ORDERS_YIELD) or place.is_rerun
     for asset, accounts in list(holdings_in(books, order)):
@@ -100,11 +105,11 @@ def take_all(books: Books, place: BlockContext, identifier: bytes, order: OrderR
         attached = {account: attached_to(books, asset, account) for account in accounts}
         for bucket in order.buckets:
             for account in accounts:
-                for spot, reserved in spots_of(books, asset, account) if left else ():
+                for spot, reserved in limits.spots(asset, account, bucket) if left else ():
                     part = min(left, reserved - attached[account].get(spot, 0))
-                    if spot.bucket is not bucket or not part or (part < 0 and is_exact):
+                    if not part or (part < 0 and is_exact):
                         continue
-                    part, prior = _reach(books, place, order, asset, account, spot, part)
+                    part, prior = _reach(books, place, order, asset, account, spot, part, limits)
                     if prior is not None:
                         for receiver in _receivers(books, order, account, asset, spot, prior):
                             waits.setdefault(receiver, []).append(Attachment(spot, part, reserved))
@@ -113,6 +118,8 @@ def take_all(books: Books, place: BlockContext, identifier: bytes, order: OrderR
                         effects.append(Effect(account, asset, bucket, TABLE[bucket, order.power], part))
                     if len(effects) > _MOST_EFFECTS:
                         raise Refused(Reason.ORDER_TOO_WIDE)
+                    if not left and is_exact:
+                        break
     for (account, asset), attachments in waits.items():
         change_over(books, place, identifier, account, asset, OrderOver(attached=tuple(attachments)))
     if order.catches_later and left:
@@ -131,13 +138,27 @@ def _end_expired(books: Books, place: BlockContext, asset: bytes, account: bytes
 
 
 def _reach(
-    books: Books, place: BlockContext, order: OrderRow, asset: bytes, account: bytes, spot: Spot, amount: int
+    books: Books,
+    place: BlockContext,
+    order: OrderRow,
+    asset: bytes,
+    account: bytes,
+    spot: Spot,
+    amount: int,
+    limits: OrderLimits,
 ) -> tuple[int, Encumbrancer | None]:
     """Takes units of one spot as the table says: (how many it reached, whose prior right the order has to wait for)."""
     outcome = TABLE[spot.bucket, order.power]
     if outcome is Outcome.REFUSED:
         raise Refused(Reason.OUT_OF_REACH, rule=f"{spot.bucket.name.lower()} x {order.power.name.lower()}")
     if spot == FREE_SPOT:
+        loss = amount - catchable(books, place, asset, account)
+        if loss > 0 and place.has(Gate.PAGED_SEIZURES):  # The house's units do not suffice.
+            require_no_seizure(books, account, asset)
+            if not limits.admits_customers(asset, account):
+                take_free(books, place, order, asset, account, amount - loss)
+                begin_seizing(books, account, asset, order.target, loss)
+                return amount, None
         take_free(books, place, order, asset, account, amount)
         return amount, None
     keeper = encumbrancer_of(books, spot)
@@ -145,7 +166,7 @@ def _reach(
     if keeper.withdraw is not None:
         keeper.withdraw(books, place, spot.reference)
         # Orders that catch what becomes free come first, so less may be left of it.
-        amount = min(amount, books.holding(asset, account).free)
+        amount = min(amount, catchable(books, place, asset, account))
         take_free(books, place, order, asset, account, amount)
         return amount, None
     if outcome is Outcome.TRANSFERS_SUBJECT_TO_PRIOR_RIGHT:

@@ -144,7 +144,7 @@ class RegisterAccountRule:
                 fewer than 4,096 accounts of the owner, so that orders over it reach them all
     changes     the owner; the flag OMNIBUS; what the account holds of counted assets counts as its owner's; orders over
                 the owner reach the account
-    refuses     not_permitted, unknown_account, already_registered, unknown_party, bad_custody
+    refuses     not_permitted, unknown_account, already_registered, unknown_party, bad_custody, order_stops
     """
 
     def must_sign(self, books: Books, operation: RegisterAccount) -> Iterator[bytes]:
@@ -165,8 +165,10 @@ class RegisterAccountRule:
             raise Refused(Reason.BAD_CUSTODY, rule="a party's own account")
         require_fitting(books, operation)
         # An order over a party must be able to reach all that it has.
-        if sum(1 for _ in accounts_of(books, owner)) >= MOST_ACCOUNTS:
+        if (count := sum(1 for _ in accounts_of(books, owner))) >= MOST_ACCOUNTS:
             raise Refused(Reason.BAD_CUSTODY, rule=f"a party has at most {MOST_ACCOUNTS} accounts")
+        if owner != account:
+            orders.require_room_for_account(books, place, owner, count)
 
         before = holder_of(books, account)
         books.put(

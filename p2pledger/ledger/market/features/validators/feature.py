@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger.ledger.elections.ranking import Ranked, Ranking, check_ranking
 from p2pledger.ledger.market.feature import (
     Feature,
     NotApplicable,
@@ -45,6 +46,8 @@ VALIDATORS: Final = Feature(
         Issued,
         Stake,
         Staked,
+        Ranked,
+        Ranking,
         Period,
         Attested,
         DecisionRow,
@@ -62,7 +65,7 @@ VALIDATORS: Final = Feature(
         View("evidence", evidence, (Blob("after", 0, 40),), Tells.PUBLIC),
     ),
     indexes=(),
-    invariants=(check_native,),
+    invariants=(check_native, check_ranking),
     encumbrancers=_NO_UNITS,
     tasks=NotApplicable("nodes attest and report by themselves"),
     statement=_NO_UNITS,

@@ -11,6 +11,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.elections.ranking import rerank
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Account, EvidenceRow, Staked, ValidatorsRow
 from p2pledger.primitives.chain import transactions as tx
@@ -113,6 +114,7 @@ class ReportRule:
             raise Refused(Reason.ALREADY_REPORTED)
         row = EvidenceRow(place.height, int(culprit.kind), culprit.view)
         books.put_evidence(culprit.key, culprit.epoch, row)
+        rerank(books, culprit.key, books.staked(culprit.key).amount)
         if engine == "simplex":
             open_epoch = now + EPOCHS_AHEAD
             seats = books.validators_in_force(open_epoch).members

@@ -2,7 +2,7 @@
 
 A stake is a separate row (``tables.Stake``). Staked money is not free, so nothing else can spend, lock or restrict it,
 and no securities transfer affects its age. Only its owner can withdraw it, and only producing a block with it (pos)
-resets its age. The table STAKED sums the stakes of each key, so an election reads one row per candidate.
+resets its age. The table STAKED sums the stakes of each key, and under dpos ``elections/ranking.py`` orders them.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.elections.ranking import rerank
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_amount, require_native, require_room
 from p2pledger.ledger.tables import Issued, Stake, Staked, engine_key
 from p2pledger.primitives.chain import transactions as tx
@@ -81,6 +82,7 @@ class StakeRule:
         books.put_native(account, free - amount)
         books.put_stake(operation.id, Stake(account, amount, place.height, key))
         books.put_staked(key, Staked(behind.amount + amount, behind.rows + 1))
+        rerank(books, key, behind.amount)
 
 
 class UnstakeRule:
@@ -104,4 +106,5 @@ class UnstakeRule:
         require_room(free, row.amount)
         books.put_stake(operation.stake, None)
         books.put_staked(row.key, Staked(behind.amount - row.amount, behind.rows - 1))
+        rerank(books, row.key, behind.amount)
         books.put_native(row.account, free + row.amount)

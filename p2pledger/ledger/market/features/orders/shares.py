@@ -1,0 +1,58 @@
+"""Seizes the shares of many customers of an omnibus account, a page in each step.
+
+The order is executed at once, and can no longer be lifted. The house's units go first. A scheduled task then moves each
+customer's part to the target together with the change of its share, so shares and holder counts are right after every
+step. The task precedes all others and transactions that change a share wait, so the proportions stay as they were.
+
+Largest remainders need all shares at once. Here the running sum is rounded down instead: the parts add up to the loss,
+and each differs from its exact value by less than one unit.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
+from p2pledger.ledger.market.conditions.omnibus import Seizing, reallocate, seizing_id
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.move import move
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.orders import Order
+
+SHARE_PAGE: Final = 128
+_PAGE_COST: Final = 32
+
+
+def begin_seizing(books: Books, account: bytes, asset: bytes, target: bytes, loss: int) -> None:
+    _continue(books, Seizing(account, asset, target, loss, allocated(books, account, asset)))
+
+
+def _continue(books: Books, row: Seizing) -> None:
+    reference = seizing_id(row.account, row.asset)
+    books.put(Seizing, Seizing.key(reference), row)
+    schedule(books, 0, DueKind.SEIZE_SHARES, reference)
+
+
+def seize_shares(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: takes the parts of the next customers."""
+    if (row := books.row(Seizing, Seizing.key(reference))) is None:
+        return 1
+    books.put(Seizing, Seizing.key(reference), None)
+    account, asset, seen, taken = row.account, row.asset, row.seen, row.taken
+    shares = books.rows(Beneficiary, account + asset, beneficiary_key(account, asset, row.after))
+    page = list(islice(shares, SHARE_PAGE))
+    for key, share in page:
+        seen = min(seen + share.amount, row.total)
+        if part := min(share.amount, seen * row.loss // row.total - taken):
+            reallocate(books, account, asset, key[48:], b"", part)
+            taken += part
+    if amount := taken - row.taken:
+        move(books, place, Movement(asset, account, FREE_SPOT, row.target, FREE_SPOT, amount, Cause.ORDER, Order.code))
+    if taken < row.loss and len(page) == SHARE_PAGE:
+        _continue(books, replace(row, after=page[-1][0][48:], seen=seen, taken=taken))
+    return _PAGE_COST

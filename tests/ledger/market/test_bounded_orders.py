@@ -1,0 +1,236 @@
+"""An order, and a movement under it, read a bounded number of rows, and no holder can block a regulator with that."""
+
+import random
+from fractions import Fraction
+from hashlib import sha256
+
+import pytest
+
+from p2pledger.ledger.market.conditions import held, orders
+from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiaries_of, beneficiary_key
+from p2pledger.ledger.market.conditions.omnibus import Seizing
+from p2pledger.ledger.market.features.orders import limits, shares
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.ledger.tables import NOBODY, Holding, Lock
+from p2pledger.primitives.chain.transactions import Issue, Release, Transfer
+from p2pledger.primitives.chain.transactions import Lock as LockUnits
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from tests.ledger.market.authority import by_authority, release
+from tests.ledger.market.market_world import BOND, CASH, account, founded
+from tests.ledger.market.netting import house
+from tests.ledger.market.test_bounded import editing, steps, with_pool  # noqa: F401
+from tests.ledger.market.test_order_holds import ACCOUNTS, with_holdings, with_orders
+from tests.ledger.market.walk.episodes import POOL
+from tests.ledger.market.walk.room import SeededDice
+from tests.ledger.market.walk.tally import Tally
+from tests.ledger.market.walk.walker import Walker
+
+ALICE, BOB, CAROL, DAVE, CSDC, AUDITOR = map(account, ("alice", "bob", "carol", "dave", "csdc", "auditor"))
+REGULATORS = ("regulator", "court")
+
+
+def names(count):
+    return [sha256(b"%d" % number).digest() for number in range(count)]
+
+
+def with_locks(count, **options):
+    """Alice has 1,000 free bonds, and as many locks of one as asked for."""
+    world = founded(**options)
+    world.do(Issue(BOND, ALICE, count), "issuer")
+    with editing(world) as books:
+        for controller in names(count):
+            books.put_account(controller, books.account(BOB))
+            books.put_lock(BOND, ALICE, controller, Lock(1))
+        books.put_holding(BOND, ALICE, Holding(1_000, count))
+    world.checked = False
+    return world
+
+
+def with_customers(count, **options):
+    """An omnibus account with shares of 1 to 7 bonds, besides the three of 100 and the house's 200."""
+    world = founded(**options)
+    pool, amounts = with_pool(world), {name: 1 + name[0] % 7 for name in names(count)}
+    world.do(Issue(BOND, pool, sum(amounts.values())), "issuer")
+    with editing(world) as books:
+        for name, amount in {**amounts, NOBODY: 300 + sum(amounts.values())}.items():
+            books.put(Beneficiary, beneficiary_key(pool, BOND, name), Beneficiary(amount))
+    return world, pool
+
+
+def seizure(scope, quantity, **terms):
+    return by_authority(power=Power.FORCED_TRANSFER, account=scope, asset=BOND, quantity=quantity, target=CSDC, **terms)
+
+
+def partial(quantity, **terms):
+    return by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=quantity, **terms)
+
+
+@pytest.mark.parametrize("case", ["seizure", "seizure of locks", "partial freeze", "movement", "omnibus"])
+def test_the_largest_step_is_the_same_in_a_holding_twice_as_large(case, steps):  # noqa: F811
+    def largest(count):
+        world, pool = with_customers(count) if case == "omnibus" else (with_locks(count), b"")
+        world.witnessed = world.checked = False
+        steps.clear()
+        match case:
+            case "seizure":
+                world.do(seizure(ALICE, 10), *REGULATORS)
+            case "seizure of locks":
+                world.do(seizure(ALICE, 1_010), *REGULATORS)
+            case "partial freeze":
+                world.do(partial(1_000 + count), *REGULATORS)
+            case "movement":
+                world.do(partial(10**6, catches_later=True, consumes=(Bucket.LOCKED, Bucket.FREE)), *REGULATORS)
+                world.refuse("order_stops", Transfer(ALICE, BOB, BOND, 1), "alice")
+            case "omnibus":
+                world.do(seizure(pool, 0), *REGULATORS)
+                house.run(world, 0)
+                assert not world.books.holding(BOND, pool).total
+        return max(each.rows for each in steps)
+
+    assert largest(1_600) <= largest(800) + 20
+
+
+def test_the_customers_of_a_large_omnibus_account_lose_in_proportion():
+    world, pool = with_customers(300, due_per_block=1)
+    world.do(SetHolderRules(CSDC, BOND, most_holders=999), "csdc")
+    house.run(world, 0)
+    before = dict(beneficiaries_of(world.books, pool, BOND))
+    order = seizure(pool, 200 + 777)
+    world.do(order, *REGULATORS)
+    assert world.free("csdc", BOND) == 200, "the house's units go at once"
+    world.refuse("order_ended", release(order), *REGULATORS)
+    house.run(world, 0)
+    after = dict(beneficiaries_of(world.books, pool, BOND))
+    assert (world.free("csdc", BOND), [*world.books.rows(Seizing)]) == (977, [])
+    for name, share in before.items():
+        assert abs(share - after.get(name, 0) - Fraction(777 * share, sum(before.values()))) < 1
+
+
+@pytest.fixture
+def short_pages(monkeypatch):
+    monkeypatch.setattr(limits, "MAX_CUSTOMERS_AT_ONCE", 0)
+    monkeypatch.setattr(shares, "SHARE_PAGE", 1)
+
+
+@pytest.mark.parametrize("is_order", [False, True])
+def test_no_share_escapes_an_unfinished_seizure(short_pages, is_order):
+    world = founded(due_per_block=1)
+    pool = with_pool(world)
+    change = seizure(pool, 30) if is_order else Allocate(pool, DAVE, b"", BOND, 10)
+    signers = REGULATORS if is_order else ("broker",)
+    world.refuse("order_stops", [seizure(pool, 350), change], *dict.fromkeys((*REGULATORS, *signers)))
+    world.do(seizure(pool, 350), *REGULATORS)
+    signed = world.signed(change, *signers)
+    assert [world.block(signed)[0].reason.title for _ in range(3)] == ["block_full", "block_full", "ok"]
+    house.run(world, 0)
+    left = [allocated(world.books, pool, BOND, each) for each in (BOB, CAROL, DAVE)]
+    assert left == ([40, 40, 40] if is_order else [50, 50, 40])
+
+
+@pytest.mark.parametrize(("rules_version", "taken"), [(4, 100), (5, 50)])
+def test_units_that_return_are_taken_only_once(rules_version, taken):
+    world = founded(rules_version=rules_version)
+    world.do(LockUnits(ALICE, BOND, 50, BOB), "alice")
+    terms = {"power": Power.CLAWBACK, "account": ALICE, "asset": BOND, "target": CSDC, "consumes": (Bucket.LOCKED,)}
+    world.do(by_authority(**terms, catches_later=True), *REGULATORS)
+    world.do(Release(ALICE, BOND, 50, BOB), "bob")
+    assert world.free("csdc", BOND) == taken
+
+
+@pytest.mark.parametrize(("rules_version", "expected"), [(4, (400, 100)), (5, (450, 50))])
+def test_units_that_return_to_an_omnibus_account_cost_its_customers_nothing(rules_version, expected):
+    world = founded(rules_version=rules_version)
+    pool = with_pool(world)
+    world.do(LockUnits(pool, BOND, 50, ALICE), "broker", "pool")
+    terms = {"power": Power.CLAWBACK, "account": pool, "asset": BOND, "target": CSDC, "consumes": (Bucket.LOCKED,)}
+    world.do(by_authority(**terms, catches_later=True), *REGULATORS)
+    world.do(Allocate(pool, b"", BOB, BOND, 150), "broker")
+    world.do(Release(pool, BOND, 50, ALICE), "alice")
+    assert (allocated(world.books, pool, BOND), world.free("csdc", BOND)) == expected
+
+
+def test_many_locks_do_not_block_a_regulator(monkeypatch):
+    monkeypatch.setattr(limits, "MAX_READS", 300)
+    world = with_locks(600)
+    world.refuse("order_too_wide", seizure(ALICE, 1_400), *REGULATORS)
+    world.do(by_authority(power=Power.FREEZE, account=ALICE), *REGULATORS)
+    for quantity in (1_200, 200, 200):
+        world.do(seizure(ALICE, quantity), *REGULATORS)
+    assert world.holding("csdc", BOND) == Holding(1_000, 600)
+
+
+def test_a_freeze_is_not_clipped_by_unread_locks():
+    world = with_locks(600)
+    world.refuse("order_too_wide", partial(1_500, consumes=(Bucket.LOCKED, Bucket.FREE)), *REGULATORS)
+    order = partial(1_500)
+    world.do(order, *REGULATORS)
+    assert sum(each.amount for each in held.holds_on(world.books, world.place, BOND, ALICE)) == 1_500
+
+
+def test_a_limit_on_spots_frees_no_unit_that_the_holding_needs(monkeypatch):
+    """Free units are held at least as without the limit. A spot is released only if other units cover the orders."""
+    world = founded()
+    for seed in range(300):
+        dice = random.Random(seed)
+        books = with_holdings(world, dice)
+        with_orders(books, dice)
+        names_buckets = [bool(row.consumes) for _, row in books.rows(orders.OrderRow)]
+        for owner in ACCOUNTS:
+            for spot, _ in orders.spots_of(books, BOND, owner):
+                amounts = []
+                for limit in (99, 1):
+                    monkeypatch.setattr(held, "MAX_SPOTS", limit)
+                    amounts.append(sum(each.amount for each in held.holds_on(books, world.place, BOND, owner, spot)))
+                if all(names_buckets) or (spot == FREE_SPOT and not any(names_buckets)):
+                    assert amounts[1] >= amounts[0], seed
+
+
+def test_standing_orders_are_limited_and_the_others_still_pass(monkeypatch):
+    world = founded()
+    made = [partial(1, catches_later=True) for _ in range(3)]
+    world.do(made, *REGULATORS)
+    monkeypatch.setattr(limits, "MAX_ORDERS_PER_ASSET", 2)
+    monkeypatch.setattr(limits, "MAX_ROWS_PER_SUBJECT", 4)
+    world.refuse("bad_order", partial(1), *REGULATORS, rule="at most 2 orders over one scope")
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=CASH), *REGULATORS)
+    everything = by_authority(power=Power.FREEZE, account=ALICE, catches_later=True)
+    world.refuse("bad_order", everything, *REGULATORS, rule="at most 4 orders over a subject's assets")
+    world.do(Transfer(ALICE, BOB, BOND, 1), "alice")
+    world.do(seizure(ALICE, 1), *REGULATORS)
+    world.do([release(made[0]), everything], *REGULATORS)
+
+
+@pytest.mark.parametrize(("rules_version", "title"), [(4, "ok"), (5, "order_stops")])
+def test_a_party_under_a_partial_freeze_gets_no_more_accounts_than_it_reads(monkeypatch, rules_version, title):
+    monkeypatch.setattr(orders, "MAX_ACCOUNTS_TOGETHER", 1)
+    world = founded(rules_version=rules_version)
+    order = by_authority(power=Power.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=5, catches_later=True)
+    world.do(order, *REGULATORS)
+    entry = RegisterAccount(world.open("alice", "other"), ALICE, CSDC, Tier.INVESTOR, AccountKind.OWN)
+    assert world.judged(entry, "alice", "other", "csdc")[0] == title
+
+
+def walk_with_seizures(seed, count):
+    """Walk, and every few blocks refill the omnibus account and seize some of its customers' units."""
+    walker = Walker.on("pos", SeededDice.of(seed), Tally())
+    room = walker.room
+    for number, _ in enumerate(walker.steps(count)):
+        if walker.tally.steps >= count:
+            break
+        if number % 8 == 0:
+            asset = room.pick((BOND, CASH))
+            refill = [Issue(asset, POOL, 90), *(Allocate(POOL, b"", each, asset, 30) for each in (BOB, CAROL, DAVE))]
+            own = walker.stage.books.holding(asset, POOL).free - allocated(walker.stage.books, POOL, asset)
+            order = by_authority(power=Power.CLAWBACK, account=POOL, asset=asset, quantity=own + 50, target=AUDITOR)
+            walker.send([room.transaction(refill), room.transaction([order])], room.moment_of_next_block())
+    walker.finish()
+    return walker.tally
+
+
+@pytest.mark.slow
+def test_the_walk_mixes_unfinished_seizures_and_unread_locks_with_everything(short_pages, monkeypatch):
+    monkeypatch.setattr(held, "MAX_SPOTS", 1)
+    assert walk_with_seizures(28, 300).worked["seize_shares"]
