@@ -106,7 +106,9 @@ class Gateway:
         tables = {table: (await table_rows(client, [table]))[1][table] for table in map(int, _CALENDAR_TABLES)}
         newest = Block.decode((await client.block((await client.status()).final_height)).block).header
         names = await Ledger(client, ()).names()
-        return cls(client, inbox, settings, keys, names, TableReader(tables), newest.protocol_version)
+        return cls(
+            client, inbox, settings, keys, names, TableReader({Table.SHARED: {}, **tables}), newest.protocol_version
+        )
 
     async def process(self, number: int) -> Processed:
         """Enters a message of the inbox, or notes why not. If the network fails, the error passes and it stays open."""
