@@ -21,6 +21,7 @@ _MOST_PAGES: Final = 10
 """Pages of instructions among which a mistyped reference is looked for."""
 _MOST_NAMED: Final = 5
 """Instructions that an error names."""
+_MAY_HAVE_RETIRED: Final = ". It may have retired: only a node with an index that is not pruned past that day can say"
 
 
 async def instruction_named(
@@ -66,7 +67,7 @@ async def instruction_named(
         raise InvalidInput(
             f"there is no instruction {text or repr(text)}",
             why="none has this reference, or an identifier that begins so"
-            + ("" if retired is not None else ". It may have retired: only a node with an index of that time can say"),
+            + ("" if retired is not None else _MAY_HAVE_RETIRED),
             hint=f"{near} 'p2pledger instruction list' shows references and identifiers".lstrip(),
             code="unknown_instruction",
         )

@@ -81,8 +81,12 @@ async def retired_view(
         except RequestFailed as error:
             if error.code not in (*NO_ANSWER, *UNKNOWN_RECORDS):
                 raise
-            if error.code in UNKNOWN_RECORDS and refusal.code != "retired":
-                raise
+            if error.code in UNKNOWN_RECORDS:
+                if refusal.code != "retired":
+                    raise
+                what = "the record is finished and has retired from the state, and the index does not have it"
+                hint = "Ask a node whose index reaches further back"
+                raise RequestFailed(what, why=error.what, hint=hint, code="retired") from None
             refusal.why = error.what
     raise refusal
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -14,13 +14,14 @@ import trio
 
 from p2pledger.api.client import CannotConnect, Client, NodeRefused, Place
 from p2pledger.api.ledger import all_decimals, named_accounts
-from p2pledger.cluster.consortium import DEPOSITORIES, Consortium, suggestion
+from p2pledger.cluster.consortium import DEPOSITORIES, Consortium, node_directory, suggestion
 from p2pledger.cluster.control import running_state
 from p2pledger.cluster.directory import ClusterState, NodeState, is_institution, trouble_of
 from p2pledger.cluster.institution import Institution
 from p2pledger.cluster.node_selection import reach
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.names import as_known, asset_text
+from p2pledger.server.config import load_config
 
 __all__ = ["Remote", "TableReader", "decimals_of", "heights_of", "issuer_of", "require_asset", "table_rows"]
 
@@ -124,9 +125,21 @@ class Remote:
                 failure = error
                 if error.code != "own_key":
                     given_up.add(candidate.name)
+            except P2PLedgerError as error:
+                if node and (error.code == "no_index" or "node with an index" in str(error)):
+                    self._name_index(error, node)
+                raise
         assert failure is not None, "there is a way to each node"
         failure.why = trouble_of(self._nodes()) or failure.why
         raise failure
+
+    def _name_index(self, error: P2PLedgerError, asked: str) -> None:
+        """Add the nodes that keep an index to the error of a node that has none."""
+        folders = {one.name: node_directory(self.directory, one.name) for one in self._nodes()}
+        with suppress(P2PLedgerError):  # Another node's files may be unreadable.
+            keepers = [name for name, folder in folders.items() if load_config(folder).index]
+            if keepers and asked not in keepers:
+                error.hint = f"Ask again with --node {' or --node '.join(keepers)}"
 
 
 async def decimals_of(client: Client, assets: Iterable[bytes] | None) -> dict[bytes, int]:

@@ -9,6 +9,7 @@ A mark is 8 bytes and a number. The index stores it with the height (``storage/i
                                   IN_TABLE + table    a row of this table changed that names it
     ``reference_mark``            3 bytes of the id   an instruction with this reference entered or retired
     ``record_mark``               0                   the record retired
+    of a repo's id                IN_TABLE + table    the repo retired
 
 Different keys may share 8 bytes, so a reader checks each find against the rows.
 """
@@ -25,6 +26,7 @@ from p2pledger import core
 from p2pledger.ledger import proofs
 from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.ledger.market.conditions.retired import RetiredIds
+from p2pledger.ledger.market.features.repo.rows import RepoRow
 from p2pledger.ledger.market.features.retention.feature import RETENTION
 from p2pledger.ledger.market.features.retention.rows import RetiredRoot
 from p2pledger.ledger.market.holdings.packed import Page
@@ -104,6 +106,8 @@ def record_marks(retired: Iterable[Place]) -> Iterator[Mark]:
     for table, key in retired:
         if table not in _DEPENDANTS and not is_bookkeeping(table, key):
             yield record_mark(name_of(key)), 0
+            if table == Table.REPOS and key[0] == RepoRow.kind:
+                yield key[1:9], IN_TABLE + table
 
 
 def encode_retirement(version: core.Version, places: Sequence[Place]) -> bytes:

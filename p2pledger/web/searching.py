@@ -32,12 +32,13 @@ _MOST_COMPARED: Final = 20_000
 @dataclass(frozen=True, slots=True)
 class Found:
     """``kind``: block, transaction, party, account, instrument, instruction, order, contract or (retired) record.
-    ``id`` names it in its own resource."""
+    ``id`` names it in its own resource. Unless ``at`` is 0, ask for that height: a later record has the same id."""
 
     kind: str
     id: str
     title: str
     detail: str
+    at: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +53,7 @@ def search(look: Look, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
     """Whatever a text names: instruments and parties also by a part of their names, all else by the whole of it, or by
     the first digits of its identifier."""
     wanted = text.strip() or text
-    lines = list({(one.kind, one.id): one for one in islice(_found(look, wanted), _MOST)}.values())
+    lines = list({(one.kind, one.id, one.at): one for one in islice(_found(look, wanted), _MOST)}.values())
     return SearchAnswer(tuple(lines), () if lines else tuple(_near(look, wanted)))
 
 
@@ -73,11 +74,11 @@ def _found(look: Look, text: str) -> Iterator[Found]:
         for line in look.view("instructions", b"", _before(text), _MOST).lines:
             if line.id.hex().startswith(text.lower()):
                 yield _instruction(look, line)
-    yield from (_instruction(look, line) for line in _retired(look, text))
+    yield from (_instruction(look, line, at) for line, at in _retired(look, text))
 
 
-def _retired(look: Look, text: str) -> tuple[InstructionLine, ...]:
-    return look.past.retired_instructions(text, look.height, look.scope)
+def _retired(look: Look, text: str) -> list[tuple[InstructionLine, int]]:
+    return look.past.retired_with_heights(text, look.height, look.scope)
 
 
 def _identified(look: Look, identifier: bytes) -> Iterator[Found]:
@@ -113,10 +114,10 @@ def _block(look: Look, height: int) -> Found:
     return Found("block", str(height), f"block {height}", block.hex())
 
 
-def _instruction(look: Look, line: InstructionLine) -> Found:
+def _instruction(look: Look, line: InstructionLine, at: int = 0) -> Found:
     sides = " and ".join(look.read.called(each) for each in (line.by, line.counterparty) if each)
     detail = f"{sides}; {line.settlement}"
-    return Found("instruction", line.id.hex(), line.reference or line.id.hex()[:16], detail)
+    return Found("instruction", line.id.hex(), line.reference or line.id.hex()[:16], detail, at)
 
 
 def _named(look: Look) -> Iterator[Found]:
@@ -156,14 +157,16 @@ def _near_instructions(look: Look, text: str) -> list[InstructionLine]:
 def instruction_named(look: Look, text: str) -> bytes:
     """The identifier of the instruction with this identifier or reference; of a matched pair, one side.
 
-    InvalidInput ``unknown_instruction`` with the nearest references, or ``ambiguous``.
+    InvalidInput ``unknown_instruction`` with the nearest references, ``ambiguous`` or ``identifier_used``.
     """
     if re.fullmatch("[0-9a-fA-F]{64}", text):
         return bytes.fromhex(text)
     lines = look.view("instruction_list", b"", b"", text, b"", 3).lines if len(text.encode()) <= 35 else ()
-    found: list[bytes] = [one.line.id for one in lines] or [
-        line.id for line in _retired(look, text) if line.reference == text
-    ]
+    retired = [] if lines else [(line, at) for line, at in _retired(look, text) if line.reference == text]
+    found: list[bytes] = [one.line.id for one in lines] or [line.id for line, at in retired if not at]
+    if retired and not found:
+        what = f"instruction {text} has retired, and a later one has its identifier"
+        raise InvalidInput(what, hint=f"Ask for the height {retired[0][1]}", code="identifier_used")
     if not found:
         near = " or ".join(line.reference for line in _near_instructions(look, text))
         hint = f"Did you mean {near}?" if near else "Give its reference, or the 64 digits of its identifier"

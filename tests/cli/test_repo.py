@@ -22,4 +22,7 @@ def test_a_repo_is_entered_shown_and_cancelled(p2pledger: Command, place: Place)
     assert "repurchase price  980.98 CNY@ICBC" in p2pledger("repo", "show", identifier, *place).data
     assert p2pledger("market", "end-repo", "--repo", identifier, *place).code == 0
     assert p2pledger("repo", "show", identifier, "--json", *place).values["lines"][0]["status"] == "cancelled"
-    assert "there is no such repo" in p2pledger("repo", "show", "0" * 64, *place).talk
+    assert identifier in p2pledger("repo", "show", identifier[:7], *place).data
+    for unknown in ("0" * 64, "0" * 12):
+        assert "there is no such repo" in p2pledger("repo", "show", unknown, *place).talk
+    assert p2pledger("repo", "show", identifier[:6] + "01"[identifier[6] == "0"], *place).code == 2

@@ -59,6 +59,7 @@ def test_a_signal_stops_it_cleanly_and_its_files_are_proved(p2pledger: Command, 
     verified = p2pledger("verify", "--export", tmp_path / "lake", "-d", market)
     assert verified.code == 0, verified.data
     assert "movements/date=" in verified.data
+    assert not list((tmp_path / "lake").glob("*/date=2016-*"))  # The time of the genesis.
 
 
 @pytest.mark.parametrize(

@@ -9,23 +9,29 @@ import pytest
 from p2pledger import core
 from p2pledger.ledger import proofs
 from p2pledger.ledger.market.features.netting.cycles import CycleRow, Entry
+from p2pledger.ledger.market.features.repo.rows import RepoRow
 from p2pledger.ledger.market.features.retention.rows import RetiredRoot
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.ledger.market.reading.access import NoView
 from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.market.repos import AgreeRepoTerms, Eligible, EndRepo, OpenRepo, RepoKind
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.rates import read_rate
 from p2pledger.reports.period import reading_at
 from p2pledger.reports.trail.proof import proved_period
 from p2pledger.reports.trail.replay import trail
 from p2pledger.reports.trail.subject import find_subject
 from p2pledger.server.index.past import Past
 from p2pledger.server.index.record_proofs import part_of
-from tests.data.trading_days import CAROL, TradingDays, made, trading_days
+from tests.data.trading_days import ALICE, BOB, CAROL, TradingDays, made, trading_days
 from tests.ledger.market.market_world import BOND, CASH
 from tests.ledger.market.netting.house import NET
 from tests.ledger.market.trading import TODAY, at, dvp
-from tests.ledger.small_market import key
+from tests.ledger.small_market import account, key
 
 pytestmark = pytest.mark.slow
 
@@ -116,3 +122,30 @@ def test_an_identifier_that_is_used_again_after_the_window_shows_nothing_of_the_
         for sale in first, second:
             lines = past.retired_instructions(sale.reference, past.index.height, reader, by=sale.by)
             assert [(line.id, line.settle_day) for line in lines] == [(sale.id, sale.settle_day)]
+        [(_, older)], [(_, newer)] = (
+            past.retired_with_heights(sale.reference, past.index.height, reader, by=sale.by) for sale in (first, second)
+        )
+        assert (0 < older < between, newer) == (True, 0)
+
+
+def test_the_first_digits_find_a_retired_repo_for_its_sides(days: TradingDays) -> None:
+    auditor = account("auditor")
+    terms = AgreeRepoTerms(ALICE, BOB, CASH, (Eligible(BOND, read_rate("2%")),), (auditor,), calendar="DAY")
+    repo = OpenRepo(
+        ALICE, BOB, bytes(16), RepoKind.TITLE_TRANSFER, BOND, 10, CASH, start_day=TODAY + 2, end_day=TODAY + 3
+    )
+    price = PublishValue(auditor, asset_text(BOND), TODAY, "100")
+    days.block(at(TODAY, 2), ([price], "auditor"), ([terms, repo], "alice bob"))
+    days.block(at(TODAY, 3), ([EndRepo(repo.id)], "alice bob"))
+    days.close_network()
+    wait(days, at(TODAY + 4, 8))
+    assert days.world.row(RepoRow, RepoRow.key(repo.id)) is None
+    with closing(Past.beside(days.directory)) as past:
+
+        def show(name: bytes, reader: str) -> bytes:
+            return past.view("repo", (name,), height=past.index.height, key=key(reader).public_key, session=reader)
+
+        assert show(repo.id[:2], "bob") == show(repo.id[:20], "bob") == show(repo.id, "bob")
+        for name, reader in ((repo.id[:4], "carol"), (repo.id[:9] + bytes(3), "bob")):
+            with pytest.raises(NoView, match="no such repo"):
+                show(name, reader)

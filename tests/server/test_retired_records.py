@@ -111,6 +111,11 @@ def test_proof_record_names_parties_and_units(market: Retired) -> None:
     done = market.run("proof", "record", "T-1", "--as", "broker-1")
     assert f"giver broker-2, taker broker-1, asset {CASH}, amount 30000" in done.data
     assert "Amounts are in smallest units" in done.talk
+    trade, counterpart = done.data.split("no second delivery")
+    assert (f"leg {market.trade.hex()[:16]} 0" in trade, market.before.pair.hex()[:16] + " 0" in counterpart) == (
+        True,
+        True,
+    )
     assert "needs all digits" in market.run("proof", "record", market.escrow.hex()[:8], "--as", "broker-3").talk
 
 
@@ -130,6 +135,7 @@ def test_a_node_without_an_index_says_where_to_ask(market: Retired) -> None:
         done = market.run("instruction", "show", name, "--node", market.cluster.nodes[1], "--as", "broker-1", "--json")
         assert done.values["code"] == code
         assert ("retired" in done.data, "node with an index" in done.data) == (True, True)
+        assert done.values["hint"] == f"Ask again with --node {market.cluster.nodes[0]}"
 
 
 @pytest.mark.parametrize(("lagging", "code"), [(2, ""), (10**9, "index_behind")])
@@ -266,3 +272,6 @@ def test_the_index_outlives_the_blocks_until_it_is_pruned_itself(market: Retired
             list(ledger.events("broker-8", after=height - 1, until=height))
             assert past.index.base >= first - 1
         assert "It may have retired" in market.run("instruction", "show", "T-1", "--as", "broker-1").talk
+        gone = market.run("instruction", "show", market.trade.hex(), "--as", "broker-1").talk
+        assert ("where this index begins" in gone, "--index" in gone) == (True, False)
+        assert "this index begins at height" in market.run("audit", "trail", "T-1").talk

@@ -49,8 +49,8 @@ def measure_year(plan: Plan, folder: Path, progress: Progress) -> Results:
     plan.check(folder)
     consortium = consortium_of(plan)
     folder.mkdir(parents=True, exist_ok=True)
-    kept = f"for {plan.retention_days} business days" if plan.retention_days else "for ever"
-    note = f"{plan.days} business days of {plan.trades:,} trades on one validator; finished records stay {kept}"
+    kept = f"for {_days_text(plan.retention_days)}" if plan.retention_days else "for ever"
+    note = f"{_days_text(plan.days)} of {plan.trades:,} trades on one validator; finished records stay {kept}"
     results = Results.create(folder, "year", asdict(plan), describe_machine(folder), note)
     days: list[dict[str, Any]] = []
     with ExitStack() as stack:
@@ -67,6 +67,10 @@ def measure_year(plan: Plan, folder: Path, progress: Progress) -> Results:
     rows[-1]["correct"] = all(check["correct"] for check in checks)
     results.finish(rows, {**results.summary, "checks": checks})
     return results
+
+
+def _days_text(days: int) -> str:
+    return f"{days} business day{'' if days == 1 else 's'}"
 
 
 class _Year:

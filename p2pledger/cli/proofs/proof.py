@@ -114,7 +114,7 @@ def _tell_record(
     from dataclasses import asdict
 
     from p2pledger.primitives.text.display import visible
-    from p2pledger.reports.trail.rows import retired_lines
+    from p2pledger.reports.trail.rows import retired_lines, sides_of
 
     lines, finality = retired_lines(found), found.finality
     if as_json:
@@ -122,9 +122,14 @@ def _tell_record(
         emit(schema, {**about, "rows": [asdict(line) for line in lines], **signed})
         return
     parties = {account.hex(): name for name, account in names.accounts.items()} if names else {}
-    for line in lines:
-        print(visible(f"{line.record} {line.of}, retired at height {line.height}"))
-        print(visible("  " + ", ".join(f"{each.name} {parties.get(each.value, each.value)}" for each in line.fields)))
+    for heading, side in sides_of(found, lines):
+        if heading:
+            print(heading)
+        for line in side:
+            indent = "  " if heading else ""
+            values = ", ".join(f"{each.name} {parties.get(each.value, each.value)}" for each in line.fields)
+            print(visible(f"{indent}{line.record} {line.of}, retired at height {line.height}"))
+            print(visible(f"{indent}  {values}"))
     print(visible(f"signed by {', '.join(finality.signers)}"))
     print(f"genesis {finality.genesis_hash.hex()}")
     say("Amounts are in smallest units: 10050 is 100.50 of a money with two decimals.")

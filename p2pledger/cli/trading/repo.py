@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from operator import itemgetter
 from typing import TYPE_CHECKING, Annotated
@@ -79,7 +80,7 @@ def listed(
 @app.command()
 @command
 def show(
-    identifier: Annotated[str, typer.Argument(metavar="ID", help="The identifier of the repo.")],
+    identifier: Annotated[str, typer.Argument(metavar="ID", help="The identifier of the repo, or its first digits.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -93,7 +94,15 @@ def show(
     """
 
     async def ask(client: Questions, names: Names) -> Viewed[Repos]:
-        return await client.repo(reference_of("repo", identifier))
+        from p2pledger.primitives.errors import InvalidInput
+        from p2pledger.primitives.responses.repos import Repos
+
+        if not re.fullmatch("[0-9a-fA-F]{4,63}", identifier):
+            return await client.repo(reference_of("repo", identifier))
+        found = await client.view(Repos, "repo", bytes.fromhex(identifier[: len(identifier) // 2 * 2]))
+        if not found.statement.lines[0].repo.hex().startswith(identifier.lower()):
+            raise InvalidInput(f"no repo's identifier begins with {identifier}", code="unknown_repo")
+        return found
 
     answer, names = read_view(directory, node, ask, reader, at)
     if as_json:

@@ -11,7 +11,7 @@ from p2pledger import core
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
-from p2pledger.ledger.market.features.settlement.rows import Moment
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Moment
 from p2pledger.ledger.record_proof import ProvedRecord
 from p2pledger.ledger.tables import KEY_WIDTHS, Holding, PartRow, Table
 from p2pledger.primitives.deferred import dataclass
@@ -86,6 +86,23 @@ def retired_lines(found: ProvedRecord, names: Readable | None = None) -> list[Re
         values = tuple(RetiredField(each.field, each.after) for each in change.fields)
         lines.append(RetiredLine(change.record, change.of, row.height, values))
     return lines
+
+
+def sides_of(found: ProvedRecord, lines: list[RetiredLine]) -> list[tuple[str, list[RetiredLine]]]:
+    """Group the ``retired_lines`` of a matched pair by side, under headings. Any other record is one unnamed group."""
+    try:
+        rows = {row.key: InstructionRow.decode(row.value) for row in found.rows if row.table is Table.INSTRUCTIONS}
+        other = next(key for key, row in rows.items() if row.pair in rows and not row.is_principal)
+    except (StopIteration, AssertionError, ValueError, TypeError):
+        return [("", lines)]
+    first, second = (
+        [line for row, line in zip(found.rows, lines, strict=True) if row.key.startswith(other) == is_other]
+        for is_other in (False, True)
+    )
+    return [
+        ("One trade of two matched instructions. The legs of the trade are those of this one:", first),
+        ("Its counterpart. These legs show what that side instructed, and are no second delivery:", second),
+    ]
 
 
 def account_text(books: Books, account: bytes) -> str:

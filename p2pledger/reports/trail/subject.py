@@ -123,7 +123,9 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
         references = {row.reference for key, row in rows if concerns(read, key, row)}
         hint = meant(text, [*known, *references - {""}]) or "Give an ISIN, a party's name or an instruction's reference"
         what = f"there is no {kind or 'instrument, party or instruction'} {text!r} at height {read.place.height}"
-        raise InvalidInput(what, hint=hint, code="unknown_subject")
+        base = past.index.base if past and kind in ("", "instruction") else 0
+        why = f"this index begins at height {base}, and knows no instruction that had retired by then" if base else ""
+        raise InvalidInput(what, why=why, hint=hint, code="unknown_subject")
     if len(found) > 1:
         why = ", ".join(f"{each.kind} {plain_of(each.marks[0])[:17]}" for each in found[:_MOST_NAMED])
         hint = "Say which with --kind, or give the first digits of the instruction's identifier"

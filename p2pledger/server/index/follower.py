@@ -41,7 +41,7 @@ _MOST_BLOCKS: Final = 256
 """Most blocks that are written together."""
 _MOST_TRANSACTIONS: Final = 20_000
 """Transactions from which on no further block joins them."""
-_MIN_ITEMS: Final = 100_000
+_MIN_ITEMS: Final = 200_000
 _STATE_ROWS_PER_ITEM: Final = 2
 """No further block joins them once their rows, entries and marks reach ``_MIN_ITEMS`` and half the state's rows.
 So their memory is bounded by the state's. A fixed number would rewrite the pages of a large state more often."""

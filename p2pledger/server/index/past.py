@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 from typing import Final
@@ -23,7 +24,7 @@ from p2pledger.ledger.market.features.settlement.views import concerns, instruct
 from p2pledger.ledger.market.overview import views
 from p2pledger.ledger.market.reading.access import NoView, Reading, optional
 from p2pledger.ledger.market.reading.days import calendar_of, close_of
-from p2pledger.ledger.market.reading.readers import Reader
+from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.rules_in_force import rules_after
 from p2pledger.ledger.snapshot import import_chunks
@@ -35,7 +36,7 @@ from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, pack
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
-from p2pledger.server.index.retired import instructions_named, last_height_of_view
+from p2pledger.server.index.retired import instructions_named, last_height_of_view, repos_beginning, trade_day_at
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index_reader import IndexReader
@@ -218,8 +219,21 @@ class Past:
         try:
             return height, respond(self.index.at(height))
         except NoView as refusal:
+            start = arguments[0] if refusal.code == "unknown_repo" else None
+            if isinstance(start, bytes) and len(start) < 32 and (found := self._retired_repo(start, height, scope)):
+                return found
             last = self.last_height(refusal, height, respond)
         return last, respond(self.index.at(last), last)
+
+    def _retired_repo(self, start: bytes, height: int, scope: Reader) -> tuple[int, bytes] | None:
+        """Return ``view_at`` for the retired repo whose identifier begins so, among those that the reader may see."""
+        found = []
+        for identifier in repos_beginning(self.index, start, height):
+            with suppress(NoView, NotEntitled):
+                found.append(self.view_at("repo", (identifier,), height, scope))
+        if found[1:]:
+            raise NoView("ambiguous", f"the identifiers of several repos begin with {start.hex()}: give more digits")
+        return found[0] if found else None
 
     def last_height(self, refusal: NoView, height: int, respond: Callable[[Readable], object]) -> int:
         """Return the last height with the retired record for which a view was refused. Else raise the refusal."""
@@ -239,8 +253,14 @@ class Past:
 
         ``party`` and ``by`` select as in the view ``instruction_list``.
         """
+        return tuple(line for line, _ in self.retired_with_heights(text, height, scope, party, by))
+
+    def retired_with_heights(
+        self, text: str, height: int, scope: Reader, party: bytes = b"", by: bytes = b""
+    ) -> list[tuple[InstructionLine, int]]:
+        """Like ``retired_instructions``, each with its last height if a later one has its identifier, else with 0."""
         self.place(height)
-        lines: list[InstructionLine] = []
+        lines: list[tuple[InstructionLine, int]] = []
         for key, last in islice(instructions_named(self.index, text, height), _MAX_CANDIDATES):
             read = Reading(self.index.at(last), self.place(last), scope.key, scope)
             row = require_instruction(read.books, key)
@@ -250,7 +270,8 @@ class Past:
             if (not by or row.by in (by, *accounts_of(read.known, by))) and (
                 not party or sides & {party, *accounts_of(read.known, party)}
             ):
-                lines.append(instruction(read, Fields((key,), what="instruction", count=1)).line)
+                line = instruction(read, Fields((key,), what="instruction", count=1)).line
+                lines.append((line, 0 if trade_day_at(self.index, key, height) == row.trade_day else last))
                 if len(lines) == _MAX_LINES:
                     break
-        return tuple(lines)
+        return lines

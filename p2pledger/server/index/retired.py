@@ -13,6 +13,7 @@ from typing import Final
 
 from p2pledger.ledger import marks
 from p2pledger.ledger.books import Readable
+from p2pledger.ledger.market.features.repo.rows import RepoRow
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.market.reading.access import NoView
 from p2pledger.ledger.tables import Table
@@ -91,6 +92,14 @@ def record_named(index: IndexReader, identifier: bytes, height: int) -> tuple[ma
             if marks.name_of(place[1]) == name and marks.is_record(*place):
                 return place, retirement_of(index, place, last)
     return None
+
+
+def repos_beginning(index: IndexReader, start: bytes, height: int) -> set[bytes]:
+    """Return the identifiers with these first 2 to 31 bytes of the repos that have retired by a height."""
+    found, prefix = index.marks(start[:8]), RepoRow.prefix(start)
+    heights = {at for _, at, number in found if at <= height and number == marks.IN_TABLE + Table.REPOS}
+    places = (place for at in heights for place in retired_at(index, at))
+    return {key[1:33] for table, key in places if table == Table.REPOS and key.startswith(prefix)}
 
 
 def instructions_named(index: IndexReader, text: str, height: int) -> Iterator[tuple[bytes, int]]:

@@ -158,7 +158,7 @@ def test_every_page_shows_and_fits(
     queries = [*PAGES, *(f"?{kind}={identifier}" for kind, identifier in objects.items())]
     names = [re.split("[=&]", query[1:])[0] or "overview" for query in queries]
     pages = set(re.findall(r'^  (\w+): "\w+",$', (STATIC / "app.js").read_text(), re.MULTILINE))
-    assert set(names) == pages - {"record"}  # This market retires nothing.
+    assert {*names, "record"} == pages  # This market retires nothing: see test_retired.py.
     page.resize(width, 700)
     page.emulate(prefers_color_scheme=colours)
     page.open(f"?lang={language}")

@@ -10,11 +10,14 @@ import { said, t } from "../words.js";
 /** Kind of what was found -> the page about it. */
 const PAGES = { party: "member", account: "member", instrument: "instrument", instruction: "instruction", transaction: "transaction", block: "block", order: "order", contract: "contract", record: "record" };
 
+/** A retired instruction whose identifier was used again is shown at its last height. */
+const addressOf = ({ kind, id, at }) => address(PAGES[kind], id, at ? { at } : {});
+
 export default async function ({ id, signal }) {
   const { lines, suggestions = [] } = await get("search", { text: id });
   const list = (found) => h("ul", { class: "plain found" }, found.map((each) =>
-    h("li", {}, link(address(PAGES[each.kind], each.id), text(each.title)), " ", h("small", {}, said("found", each.kind), each.detail && [" · ", text(each.detail)]))));
-  if (lines.length === 1 && !signal.aborted) go(address(PAGES[lines[0].kind], lines[0].id), { replace: true });
+    h("li", {}, link(addressOf(each), text(each.title)), " ", h("small", {}, said("found", each.kind), each.detail && [" · ", text(each.detail)]))));
+  if (lines.length === 1 && !signal.aborted) go(addressOf(lines[0]), { replace: true });
   return {
     title: t("search.title", { text: id }),
     body: [

@@ -58,13 +58,27 @@ def repos(read: Reading, fields: Fields) -> Repos:
 
 
 def repo(read: Reading, fields: Fields) -> Repos:
-    """One repo, ended or not, with its agreement; told to those who may read one of its sides."""
-    row = read.books.row(RepoRow, RepoRow.key(fields.binary("repo", 32)))
+    """One repo, ended or not, with its agreement; told to those who may read one of its sides.
+
+    It is named by its identifier, or by at least the first two bytes of it.
+    """
+    name = fields.binary("repo", most=32)
+    row = read.books.row(RepoRow, RepoRow.key(name)) if len(name) == 32 else _repo_beginning(read, name)
     if row is None:
         raise NoView("unknown_repo", "there is no such repo")
     if not read.scope.may_read_any((row.seller, row.buyer)):
         raise read.scope.refusal(f"repo {row.id.hex()[:8]}")
     return Repos((_agreement_line(read, require_agreement(read.books, row.agreement)),), (_line(read, row),), b"")
+
+
+def _repo_beginning(read: Reading, start: bytes) -> RepoRow | None:
+    if len(start) < 2:
+        raise NoView("bad_arguments", "a repo is named by at least the first 4 digits of its identifier")
+    rows = (row for _, row in read.books.rows(RepoRow, RepoRow.prefix(start)))
+    found = [row for row in rows if read.scope.may_read_any((row.seller, row.buyer))]
+    if found[1:]:
+        raise NoView("ambiguous", f"the identifiers of several repos begin with {start.hex()}: give more digits")
+    return found[0] if found else None
 
 
 def _line(read: Reading, row: RepoRow) -> RepoLine:
