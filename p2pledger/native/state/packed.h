@@ -8,7 +8,7 @@
 
 enum { P2L_PACKED_KEY = 81, P2L_PACKED_ENTRY_MAX = 96 };
 
-/* One set: the kind of its rows followed by its group, and the widths of an entry's key and value. */
+/* One set: the kind of its rows, and the widths of an entry's key and value. */
 struct p2l_packed {
     struct p2l_span prefix;
     size_t key_width, value_width;

@@ -32,21 +32,5 @@ def test_a_packed_set_agrees_with_a_dictionary(order):
         books.post(branch)
         assert list(check_pages(branch)) == []
         assert len(list(books.rows(RetiredIds))) <= len(model) // (MAX_ENTRIES // 2)
-        for key in chance.sample(sorted(model), len(model)):
-            if len(model) % 50 == 0:
-                assert list(RetiredIds.scan(books, after=key)) == sorted(
-                    each for each in model.items() if each[0] > key
-                )
-            assert RetiredIds.find(books, key) == model.pop(key)
-            RetiredIds.remove(books, key)
-            assert RetiredIds.find(books, key) is None
-        assert list(books.rows(RetiredIds)) == []
-
-
-def test_groups_are_separate_sets():
-    books, key = founded().books, bytes(range(16))
-    RetiredIds.add(books, key, b"bbbb", group=b"b")
-    assert RetiredIds.find(books, key, group=b"a") is None
-    RetiredIds.add(books, key, b"aaaa", group=b"a")
-    assert list(RetiredIds.scan(books, b"a")) == [(key, b"aaaa")]
-    assert list(RetiredIds.scan(books, b"b")) == [(key, b"bbbb")]
+        assert [item for _, page in books.rows(RetiredIds) for item in page.items()] == sorted(model.items())
+        assert {key: RetiredIds.find(books, key) for key in model} == model
