@@ -32,6 +32,8 @@ from p2pledger.primitives.responses.pages import (
     BreaksPage,
     ContractsPage,
     IncomePage,
+    InvestorPage,
+    LossesPage,
     PositionsPage,
     TasksPage,
     joined,
@@ -321,7 +323,7 @@ class Questions(Connection):
     @checked
     async def investor(self, reader: Account, party: Account) -> Viewed[Investor]:
         """An investor over all registers. ``reader`` is the account as which this client, by its key, may look."""
-        return await self.view(Investor, "investor", reader, party)
+        return await self._joined(Investor, InvestorPage, "investor", reader, party)
 
     @checked
     async def beneficiaries(self, reader: Account, account: Account, asset: AssetName) -> Viewed[Beneficiaries]:
@@ -378,8 +380,10 @@ class Questions(Connection):
         return await self.view(OrderList, "orders", after)
 
     @checked
-    async def order_records(self, *, after: bytes = b"") -> Viewed[OrderRecords]:
-        """The orders of authority as ``orders`` tells them, with what a release lifted."""
+    async def order_records(self, *, after: bytes = b"", party: bytes = b"") -> Viewed[OrderRecords]:
+        """A page of regulatory orders with their releases: all, or those that name a party or apply to everybody."""
+        if party:
+            return await self.view(OrderRecords, "party_orders", party, after)
         return await self.view(OrderRecords, "order_records", after)
 
     @checked
@@ -423,7 +427,7 @@ class Questions(Connection):
 
     @checked
     async def netting(self, market: str) -> Viewed[NettingMarket]:
-        """The netting terms of a market, its newest cycles, and its members with their caps and cover."""
+        """The netting terms of a market, its newest 200 cycles, and its members with their caps and cover."""
         return await self.view(NettingMarket, "netting", market)
 
     @checked
@@ -435,15 +439,17 @@ class Questions(Connection):
 
     @checked
     async def cycle_legs(
-        self, market: str, cycle: int = 0, *, removed: bool = False, after: bytes = b""
+        self, market: str, cycle: int = 0, *, removed: bool = False, after: bytes = b"", party: bytes = b""
     ) -> Viewed[CycleLegs]:
-        """The legs of a cycle, or only those that it removed, a page of about 1,000."""
+        """The legs of a cycle, or only those that it removed, of all or of one party: a page of about 1,000."""
+        if party:
+            return await self.view(CycleLegs, "party_legs", party, market, cycle, int(removed), after)
         return await self.view(CycleLegs, "cycle_legs", market, cycle, int(removed), after)
 
     @checked
     async def losses(self, market: str, member: Account) -> Viewed[Losses]:
         """The claims on a member that did not perform, and what its cover paid of them."""
-        return await self.view(Losses, "losses", market, member)
+        return await self._joined(Losses, LossesPage, "losses", market, member)
 
     @checked
     async def repos(self, party: Account, *, after: bytes = b"") -> Viewed[Repos]:

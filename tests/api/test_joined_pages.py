@@ -10,7 +10,9 @@ from p2pledger.ledger.market.reading import budget
 from p2pledger.primitives.responses.views import BreakLine, unpack
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account
 from tests.ledger.market.netting.house import NET, house
+from tests.ledger.market.test_view_pages import ALICE, market
 from tests.ledger.market.trading import dvp, instruct
+from tests.ledger.small_market import key
 
 
 class Local(Questions):
@@ -23,7 +25,7 @@ class Local(Questions):
         self.names.append(name)
         try:
             known = name if self.has_pages else name.replace("_page", "_unknown")
-            data = views.view(self.world.version, self.world.place, b"", known, arguments)
+            data = views.view(self.world.version, self.world.place, key("alice").public_key, known, arguments)
         except views.NoView as refusal:
             raise RequestFailed(refusal.sentence, code=refusal.code) from None
         return Viewed(self.world.height, b"", unpack(kind, data))
@@ -47,3 +49,20 @@ async def test_a_list_that_was_cut_is_whole_unless_the_node_is_old(has_pages, co
     lines = tuple(BreakLine(BOND, 0, day, day, 1, 2, bytes(32), 0, False) for day in range(2_100, 0, -1))
     monkeypatch.setattr(instrument_views, "breaks_of", lambda read, asset: lines)
     assert (await Local(house(), has_pages).breaks(with_closed=True)).statement.lines == lines[:count]
+
+
+@pytest.mark.parametrize(("name", "arguments"), [("investor", (ALICE, ALICE)), ("losses", (NET, ALICE))])
+async def test_an_investor_and_losses_come_in_pages_too(name, arguments, monkeypatch):
+    client = Local(market()[0])
+    whole = await getattr(client, name)(*arguments)
+    monkeypatch.setattr(views, "MAX_RESPONSE_BYTES", len(views.pack(whole.statement)) - 1)
+    monkeypatch.setattr(budget, "_PAGE_BYTES", 1)
+    assert await getattr(client, name)(*arguments) == whole
+    assert client.names == [name, name, *[f"{name}_page"] * 3]
+
+
+async def test_orders_and_legs_are_listed_for_one_party():
+    client = Local(market()[0])
+    for party, orders, legs in ((ALICE, 3, 6), (account("bob"), 0, 2)):
+        assert len((await client.order_records(party=party)).statement.lines) == orders
+        assert len((await client.cycle_legs(NET, 1, party=party)).statement.lines) == legs

@@ -55,7 +55,13 @@ def summary_of(plan: Plan, days: Sequence[_Day], compared: Mapping[str, Sequence
         for what, name in (("memory", "validator_mib"), ("state", "state_mib"), ("snapshot", "snapshot_mib"))
     ]
     for name, (before, after) in compared.items():
-        counts = {"rows_before": before.rows, "rows_after": after.rows, "refusal": after.refusal}
+        answer = round(after.answer_bytes / before.answer_bytes, 3) if before.answer_bytes else None
+        counts = {
+            "rows_before": before.rows,
+            "rows_after": after.rows,
+            "answer_ratio": answer,
+            "refusal": after.refusal,
+        }
         comparison.append(_compared(f"{name} (ms)", before.cpu_ms, after.cpu_ms) | counts)
     beyond = ", ".join(row["figure"] for row in comparison if row["ratio"] > _TOLERANCE) or "nothing"
     return {**summary, "compared_day": plan.compared_day, "comparison": comparison, "grew_over_20_percent": beyond}
@@ -63,7 +69,7 @@ def summary_of(plan: Plan, days: Sequence[_Day], compared: Mapping[str, Sequence
 
 def _compared(figure: str, before: float, after: float) -> dict[str, Any]:
     values = {"before": round(before, 4), "after": round(after, 4), "ratio": round(after / before, 3)}
-    return {"figure": figure, **values, "rows_before": None, "rows_after": None, "refusal": ""}
+    return {"figure": figure, **values, **dict.fromkeys(("rows_before", "rows_after", "answer_ratio")), "refusal": ""}
 
 
 def _retired_trade(plan: Plan, days: Sequence[_Day]) -> dict[str, float]:

@@ -19,6 +19,7 @@ class Timed:
     cpu_ms: float
     rows: int
     refusal: str = ""
+    answer_bytes: int = 0
 
 
 def best_ms(calls: Sequence[Callable[[], object]]) -> list[float]:

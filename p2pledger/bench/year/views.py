@@ -57,14 +57,15 @@ def time_views(states: Sequence[tuple[Readable, BlockContext, Question]]) -> dic
         found[name] = []
         for (state, place, question), cpu_ms in zip(states, times_ms, strict=True):
             counted = _Counted(state)
-            refusal = _ask(name, counted, place, question)
-            found[name].append(Timed(cpu_ms, counted.rows, refusal))
+            answer = _ask(name, counted, place, question)
+            refusal, size = (answer, 0) if isinstance(answer, str) else ("", len(answer))
+            found[name].append(Timed(cpu_ms, counted.rows, refusal, size))
     return found
 
 
-def _ask(name: str, state: Readable, place: BlockContext, question: Question) -> str:
+def _ask(name: str, state: Readable, place: BlockContext, question: Question) -> bytes | str:
+    """Return the response, or the code of the refusal."""
     try:
-        view(state, place, question.reader, name, question.arguments(name))
+        return view(state, place, question.reader, name, question.arguments(name))
     except NoView as refusal:
         return refusal.code
-    return ""

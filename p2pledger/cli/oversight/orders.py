@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, listing
+from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, plain_of, read_view, state_of, time_text, who_text
 
 if TYPE_CHECKING:
@@ -50,6 +51,7 @@ def orders_list(
     as_json: JsonOption = False,
     reader: LookOption = "",
     at: AtOption = "",
+    party: Annotated[str, typer.Option("--party", help="Only those that name this party or apply to everybody.")] = "",
 ) -> None:
     """List the orders of authority: over whom, by whom, whether they stand, and which release lifted which.
 
@@ -59,10 +61,11 @@ def orders_list(
     from p2pledger.primitives.responses.views import OrderRecords
 
     async def ask(client: Questions, names: Names) -> Viewed[OrderRecords]:
-        answer = await client.order_records()
+        who = account_named_by(names, party) if party else b""
+        answer = await client.order_records(party=who)
         lines, after = list(answer.statement.lines), answer.statement.next
         while after:
-            page = (await client.order_records(after=after)).statement
+            page = (await client.order_records(after=after, party=who)).statement
             lines, after = [*lines, *page.lines], page.next
         return replace(answer, statement=OrderRecords(tuple(lines), b""))
 

@@ -56,11 +56,15 @@ def venue_report(
         return await client.venue_report(account, after=behind, limit=limit)
 
     answer, names = read_view(directory, node, ask, reader, at=at, lists="instructions")
-    if as_json:
-        emit_statement("venue.report", answer)
-        return
     found = answer.statement
+    has_more = len(found.lines) == limit < found.settled + found.failing + found.pending + found.cancelled
+    cursor = found.lines[-1].id.hex() if has_more else ""
+    if as_json:
+        emit_statement("venue.report", answer, next=cursor)
+        return
     print(instruction_table(names, lines))
+    if cursor:
+        say(f"more: --after {cursor}")
     counts = (("settled", found.settled), ("failing", found.failing), ("pending", found.pending))
     say(", ".join(f"{count:,} {what}" for what, count in (*counts, ("cancelled", found.cancelled))))
     switched = ", ".join(f"{asset_text(line.asset)} {'on' if line.is_on else 'off'}" for line in found.assets)

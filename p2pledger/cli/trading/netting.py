@@ -85,6 +85,8 @@ def show(
             (">gridlocked", lambda line: f"{line.gridlocked:,}"),
         )
         print(f"\n{cycles}")
+        if (oldest := told.cycles[-1].number) > 1:
+            say(f"Cycles before {oldest} are not listed: give --cycle to 'netting nets' or 'netting legs'.")
     say(f"{told.market} at height {answer.height}")
 
 
@@ -144,6 +146,7 @@ def legs(
     as_json: JsonOption = False,
     reader: LookOption = "",
     at: AtOption = "",
+    party: Annotated[str, typer.Option("--party", help="Only the legs of this party.")] = "",
 ) -> None:
     """List the legs of a cycle, and who was short.
 
@@ -154,8 +157,9 @@ def legs(
     from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Questions, names: Names) -> Viewed[CycleLegs]:
+        who = account_named_by(names, party) if party else b""
         return await _whole(
-            cycle, lambda number, after: client.cycle_legs(market, number, removed=removed, after=after)
+            cycle, lambda number, after: client.cycle_legs(market, number, removed=removed, after=after, party=who)
         )
 
     answer, names = read_view(directory, node, ask, reader, at=at)

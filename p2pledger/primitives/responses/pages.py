@@ -6,11 +6,13 @@ from collections.abc import Sequence
 from typing import Any, TypeVar
 
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.responses.netting import LossLine
 from p2pledger.primitives.responses.views import (
     ActionLine,
     BreakLine,
     ContractLine,
     IncomeLine,
+    InvestorLine,
     PositionLine,
     ShareLine,
     TaskLine,
@@ -73,6 +75,29 @@ class ActionsPage:
 @dataclass(frozen=True, slots=True)
 class BreaksPage:
     lines: tuple[BreakLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class InvestorPage:
+    party: bytes
+    name: str
+    seen_as: str
+    lines: tuple[InvestorLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class LossesPage:
+    market: str
+    member: bytes
+    money: bytes
+    decimals: int
+    declared_ms: int
+    ended_ms: int
+    closed_out: int
+    unpriced: int
+    lines: tuple[LossLine, ...]
     next: bytes
 
 

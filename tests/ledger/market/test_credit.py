@@ -9,12 +9,15 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import _reference, core
+from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.limits import LimitRow, limit_key
+from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.ledger.market.features.settlement.credit.views import check_trades
 from p2pledger.ledger.market.features.settlement.rows import IsoReason, Processing, Settlement
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.overview.views import view
 from p2pledger.ledger.market.reading.access import NoView
+from p2pledger.ledger.market.reading.indexes import request_indexing
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.ledger.tables import Holding, Table
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
@@ -359,7 +362,10 @@ def test_limits_come_in_pages(world: World) -> None:
     with world.version.branch() as branch:
         for number in range(1_005):
             branch.put(Table.CREDIT, limit_key(CREDIT, number.to_bytes(32), CASH, BROKER), LimitRow(BROKER).encode())
-        version = branch.commit()
+        books = Books(branch)
+        request_indexing(books, world.place, Table.CREDIT)
+        books.post(branch)
+        version, _ = update_indexes(world.version, branch.commit(), world.place, in_bulk=False)
     first = unpack(Limits, view(version, world.place, b"", "limits", (BROKER, b"")))
     last = unpack(Limits, view(version, world.place, b"", "limits", (BROKER, first.next)))
     assert (len(first.lines), len(last.lines), last.next) == (1_000, 5, b"")

@@ -31,7 +31,7 @@ from tests.ledger.small_market import key
 
 ALICE, DAVE = account("alice"), account("dave")
 WHOLE_CYCLE = {"cycle_legs"}
-"""The answer of this view is the forecast of all trades of an open cycle."""
+"""The answer of this view is the forecast of all trades of an open cycle. A party asks `party_legs`."""
 
 
 def asked(world, name, *arguments, state=None):

@@ -185,6 +185,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "income_page": (ALICE, b""),
         "contracts_page": (ALICE, b""),
         "investor": (account("carol"), ALICE),
+        "investor_page": (account("carol"), ALICE, b""),
         "look_through": (account("carol"), ALICE, BOND),
         "instruction": (trade.id,),
         "instructions": (b"", b"", 100),
@@ -198,7 +199,9 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "netting": ("NET",),
         "cycle_nets": ("NET", 0, b"", b""),
         "cycle_legs": ("NET", 0, 0, b""),
+        "party_legs": (ALICE, "NET", 0, 0, b""),
         "losses": ("NET", ALICE),
+        "losses_page": ("NET", ALICE, b""),
         "penalties": (ALICE, b""),
         "obligations": (ALICE, b""),
         "income": (ALICE,),
@@ -214,6 +217,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "instruction_list": (ALICE, b"", "", b"", 100),
         "shortages": ((too_much,),),
         "order_records": (b"",),
+        "party_orders": (ALICE, b""),
         "settled": (row.final.height, 0),
     }
     private = {name for name, tells in views.AUDIENCES.items() if tells is not Tells.PUBLIC}
@@ -228,7 +232,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         answer = told.get((name, "carol"), b"")
         assert ALICE not in answer, name
         assert BOB not in answer, name
-        if name not in ("investor", "look_through", "look_through_page"):  # where Alice would ask as Carol
+        if not name.startswith(("investor", "look_through")):  # where Alice would ask as Carol
             assert (name, "alice") in told, name
     probe = [
         encode(each.values()) for each in (Transfer(ALICE, BOB, BOND, 1), Transfer(account("carol"), BOB, BOND, 9))

@@ -30,7 +30,7 @@ from p2pledger.ledger.market.reading.budget import cursor_of, page_of
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import register_of
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.responses.pages import BeneficiariesPage, PositionsPage
+from p2pledger.primitives.responses.pages import BeneficiariesPage, InvestorPage, PositionsPage
 from p2pledger.primitives.responses.views import (
     Beneficiaries,
     BucketLine,
@@ -134,6 +134,13 @@ def investor(read: Reading, fields: Fields) -> Investor:
         for asset, (free, encumbered, held) in sorted(sums.items())
     )  # fmt: skip
     return Investor(party, read.name(party), "; ".join(seen_as) or "himself", lines)
+
+
+def investor_page(read: Reading, fields: Fields) -> InvestorPage:
+    """A page of the holdings of a party over all registers, by asset."""
+    found = investor(read, fields)
+    page = page_of(found.lines, lambda line: line.asset, cursor_of(fields), 5 * PAGE)
+    return InvestorPage(found.party, found.name, found.seen_as, *page)
 
 
 def look_through_account(read: Reading, fields: Fields) -> Beneficiaries:

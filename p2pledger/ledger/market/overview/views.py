@@ -38,6 +38,7 @@ _ALL: Final = (
     View("positions", holdings.positions, (Account("subject"),), Tells.OWN),
     View("positions_page", holdings.positions_page, (Account("subject"), CURSOR), Tells.OWN),
     View("investor", holdings.investor, (Account("reader"), Account("party")), Tells.OWN),
+    View("investor_page", holdings.investor_page, (Account("reader"), Account("party"), CURSOR), Tells.OWN),
     View(
         "look_through",
         holdings.look_through_account,

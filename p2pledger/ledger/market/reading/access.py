@@ -104,7 +104,7 @@ class Reading:
         if self.has_indexes:
             rows = self.candidates(index, index.row, subjects, after)
         else:
-            rows = self.books.rows(index.row, after=after or None)
+            rows = self.books.rows(index.row, index.row_prefix, after or None)
         for key, row in rows:
             if any(subjects is None or each in subjects for each in index.subjects(self.books, key, row)):
                 yield key, row

@@ -23,7 +23,9 @@ from typing import Any, ClassVar, Final, Generic, TypeVar
 
 from p2pledger import core
 from p2pledger.ledger.books import Books, Readable, Row, decoded_row
+from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PART_KEY_WIDTH, PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 
 RowT = TypeVar("RowT", bound=Row)
@@ -35,6 +37,9 @@ EVERYBODY: Final = bytes(32)
 """The subject of rows that are few, and whose readers the row does not name."""
 COMPLETE: Final = b"\xff"
 """The cursor after all rows."""
+ON_REQUEST: Final = frozenset({Table.CREDIT})
+"""Tables whose rows change with every trade, while their subjects stay. Comparing them after each block would put
+Python on the hot path, so a rule that creates or deletes a row, or changes its subjects, calls ``request_indexing``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,25 +77,39 @@ class IndexProgress(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class IndexRequest(PartRow):
+    """Under the number of a table in ``ON_REQUEST``: the last block that changed the subjects of one of its rows."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 155
+
+    height: int
+
+
+@dataclass(frozen=True, slots=True)
 class Index(Generic[RowT]):
     """An index of the rows of one kind. It is part of the state, so a released one never changes.
 
     ``number``    unique, from 0 to 255
     ``subjects``  names the subjects of a row, of at least 6 bytes each; none to leave the row out. It must not raise.
-                  The result may depend on other rows only if these change together with the row, or never
+                  The result may depend on other rows only if these are ``inputs``, change with the row, or never do
     ``width``     the bytes of a key that an entry keeps, at most 72. The default suits keys that begin with a hash.
                   With 0 the index only counts the rows of each subject, which is not truncated then
+    ``inputs``    other kinds in the same table, whose rows under the same key ``subjects`` reads
+    ``prefix``    the first byte of the keys, if ``row`` is no ``PartRow`` and shares its table
     """
 
     number: int
     row: type[RowT]
     subjects: Callable[[Books, bytes, RowT], Iterable[bytes]]
     width: int = 6
+    inputs: tuple[type[PartRow], ...] = ()
+    prefix: bytes = b""
 
     @property
     def row_prefix(self) -> bytes:
         """The bytes with which all keys of the indexed rows begin."""
-        return self.row.prefix() if issubclass(self.row, PartRow) else b""
+        return self.row.prefix() if issubclass(self.row, PartRow) else self.prefix
 
     def entries_of(self, books: Books, key: bytes, row: RowT) -> set[bytes]:
         subjects = self.subjects(books, key, row)
@@ -108,6 +127,12 @@ def at_height(height: int) -> bytes:
 def progress_of(books: Books) -> IndexProgress | None:
     """Return None before the first block that has the indexes and a row for them."""
     return books.row(IndexProgress, IndexProgress.key())
+
+
+def request_indexing(books: Books, place: BlockContext, table: Table) -> None:
+    """Have the changes of a table in ``ON_REQUEST`` indexed at the end of this block."""
+    if place.has(Gate.VIEW_INDEXES):
+        books.put(IndexRequest, IndexRequest.key(bytes((table,))), IndexRequest(place.height))
 
 
 def count_of(books: Books, index: Index[Any], subject: bytes) -> int:

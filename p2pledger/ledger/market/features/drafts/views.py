@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from heapq import merge, nsmallest
-from operator import attrgetter, itemgetter
+from heapq import merge
+from operator import itemgetter
 from typing import Final
 
 from p2pledger.ledger.market.conditions.rulebook import name_of
 from p2pledger.ledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts_of, signed_by
-from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.ledger.market.reading.access import NoView, Reading, optional
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.keys import DraftLine, DraftList
 from p2pledger.primitives.responses.views import TaskLine
@@ -46,12 +46,8 @@ def posted_drafts(read: Reading, fields: Fields) -> DraftList:
     return DraftList(read.place.time_ms, tuple(lines), b"")
 
 
-def draft_tasks(read: Reading, accounts: set[bytes]) -> list[TaskLine]:
-    """The most urgent drafts that wait for these accounts. Others post them, so they must not fill the answer."""
-    return nsmallest(PAGE, _waiting(read, accounts), key=attrgetter("deadline_ms"))
-
-
-def _waiting(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+def draft_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the drafts that wait for a signature of these accounts."""
     for account in sorted(accounts):
         for identifier, row in drafts_of(read.books, account):
             if row.status is DraftStatus.OPEN and account in row.asked and account not in signed_by(read.books, row):

@@ -24,8 +24,8 @@ def parked_tasks(read: Reading, fields: Fields) -> ParkedTasks:
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield the earliest parked tasks of these accounts."""
-    for line in islice(_lines(read, accounts, b""), PAGE):
+    """Yield the parked tasks of these accounts."""
+    for line in _lines(read, accounts, b""):
         account = min(accounts.intersection(line.parties) or accounts)
         what = f"task {line.kind} of {line.reference.hex()[:8]} is parked after a fault at height {line.parked_height}"
         yield TaskLine("retry_task", line.reference, account, line.due_ms, what)

@@ -7,13 +7,13 @@ from typing import Final
 from p2pledger.ledger.market.feature import Feature, NotApplicable
 from p2pledger.ledger.market.features.indexes.maintenance import check_indexes, request_block
 from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.reading.indexes import IndexCount, IndexPage, IndexProgress
+from p2pledger.ledger.market.reading.indexes import IndexCount, IndexPage, IndexProgress, IndexRequest
 
 _DERIVED: Final = NotApplicable("an index only repeats the rows of other features")
 
 INDEXES: Final = Feature(
     name="indexes",
-    rows=(IndexPage, IndexCount, IndexProgress),
+    rows=(IndexPage, IndexCount, IndexProgress, IndexRequest),
     rules={},
     scheduled_tasks={DueKind.INDEX_ROWS: request_block},
     views=(),

@@ -23,9 +23,11 @@ from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.lookup import all_features
 from p2pledger.ledger.market.reading.indexes import (
     COMPLETE,
+    ON_REQUEST,
     Index,
     IndexCount,
     IndexProgress,
+    IndexRequest,
     change_entries,
     progress_of,
     stored_entries,
@@ -39,6 +41,8 @@ BATCH: Final = 512
 _PAGE: Final = 1_000
 
 _Changes: TypeAlias = defaultdict[Index[Any], Counter[bytes]]
+_Change: TypeAlias = tuple[bytes, bytes | None, bytes | None]
+"""A key, and its row before and after a block."""
 
 
 @cache
@@ -79,17 +83,36 @@ def _note(changes: _Changes, books: Books, table: Table, key: bytes, data: bytes
                 counts[entry] += sign
 
 
+def _needs_indexing(parent: core.Version, version: core.Version, table: Table) -> bool:
+    if table not in ON_REQUEST:
+        return True
+    key = IndexRequest.key(bytes((table,)))
+    return version.get(IndexRequest.table, key) != parent.get(IndexRequest.table, key)
+
+
+def _changed_rows(parent: core.Version, version: core.Version, table: Table) -> Iterator[_Change]:
+    """Yield the changed rows of a table, then the unchanged ones whose inputs changed."""
+    indexes = [index for kinds in _sources()[table].values() for index in kinds]
+    inputs = [(kind.prefix(), index.row_prefix) for index in indexes for kind in index.inputs]
+    dependants: set[bytes] = set()
+    last = None
+    while page := version.changes(parent, table, last, _PAGE):
+        yield from page
+        dependants.update(own + key[1:] for other, own in inputs for key, _, _ in page if key.startswith(other))
+        last = page[-1][0]
+    for key in sorted(dependants):
+        if (data := version.get(table, key)) == parent.get(table, key):
+            yield key, data, data
+
+
 def _changes(parent: core.Version, version: core.Version, tables: Iterable[Table], cursor: bytes) -> _Changes:
     changes: _Changes = defaultdict(Counter)
     before, after = Books(parent), Books(version)
     for table in tables:
-        last = None
-        while page := version.changes(parent, table, last, _PAGE):
-            for key, old, new in page:
-                if _position(table, key) <= cursor:
-                    _note(changes, before, table, key, old, -1)
-                    _note(changes, after, table, key, new, 1)
-            last = page[-1][0]
+        for key, old, new in _changed_rows(parent, version, table):
+            if _position(table, key) <= cursor:
+                _note(changes, before, table, key, old, -1)
+                _note(changes, after, table, key, new, 1)
     return changes
 
 
@@ -111,7 +134,8 @@ def update_indexes(
     if not place.has(Gate.VIEW_INDEXES):
         return version, ()
     stored = progress_of(Books(version))
-    tables = [Table(table) for table in version.changed_tables(parent) if table in _sources()]
+    changed = [Table(table) for table in version.changed_tables(parent) if table in _sources()]
+    tables = [table for table in changed if _needs_indexing(parent, version, table)]
     if stored is None:
         has_older_rows = any(parent.count(table) for table in _sources())
         cursor = b"" if has_older_rows else COMPLETE

@@ -21,6 +21,7 @@ from p2pledger.ledger.market.features.netting.invariants import check_netting
 from p2pledger.ledger.market.features.netting.retention import RETENTIONS, CycleRemains
 from p2pledger.ledger.market.features.netting.rules import RULES
 from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.budget import CURSOR
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.market.buckets import Bucket
@@ -34,6 +35,7 @@ from p2pledger.primitives.schema.fields import (
 
 _MARKET: Final = Text("market", 1, 16)
 _CYCLE: Final = (_MARKET, Number("cycle", 0, 2**32 - 1))
+_LEGS: Final = (*_CYCLE, Switch("removed"), Blob("after", 0, 40))
 
 NETTING: Final = Feature(
     name="netting",
@@ -66,8 +68,10 @@ NETTING: Final = Feature(
         View(
             "cycle_nets", views.cycle_nets, (*_CYCLE, Account("party", optional=True), Blob("after", 0, 48)), Tells.OWN
         ),
-        View("cycle_legs", views.cycle_legs, (*_CYCLE, Switch("removed"), Blob("after", 0, 40)), Tells.OWN),
+        View("cycle_legs", views.cycle_legs, _LEGS, Tells.OWN),
+        View("party_legs", views.party_legs, (Account("party"), *_LEGS), Tells.OWN),
         View("losses", views.losses, (_MARKET, Account("member")), Tells.OWN),
+        View("losses_page", views.losses_page, (_MARKET, Account("member"), CURSOR), Tells.OWN),
     ),
     indexes=(),
     invariants=(check_netting,),

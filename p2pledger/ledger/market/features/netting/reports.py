@@ -10,7 +10,8 @@ from p2pledger.ledger.market.feature import (
     CashFlow,
     Receivable,
 )
-from p2pledger.ledger.market.features.netting.cycles import Entry, Net, cycle_id
+from p2pledger.ledger.market.features.netting.cycles import Net, cycle_id
+from p2pledger.ledger.market.features.netting.records import entries_of
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.primitives.market.netting import NettingMode
 
@@ -19,7 +20,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
     """Yield the payments that wait for the cycle to close, in markets that net cash alone."""
     for _, market in read.books.rows(MarketRow):
         if market.mode is NettingMode.CASH:
-            for _, entry in read.books.rows(Entry, Entry.prefix(cycle_id(market, market.cycle))):
+            for _, entry in entries_of(read, cycle_id(market, market.cycle), read.subjects):
                 for leg in entry.legs:
                     if read.scope.may_read_any((leg.giver, leg.taker), leg.asset):
                         yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)

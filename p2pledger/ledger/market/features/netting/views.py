@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from p2pledger._moved import moved_names
@@ -27,6 +28,7 @@ from p2pledger.ledger.market.features.netting.cycles import Cycle, CycleRow, Ent
 from p2pledger.ledger.market.features.netting.debts import collected, open_gain
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow, default_id, waiting_trade
 from p2pledger.ledger.market.features.netting.guarantees import exposure_to
+from p2pledger.ledger.market.features.netting.records import entries_of, nets_of
 from p2pledger.ledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.ledger.market.features.settlement.rows import (
     NEVER,
@@ -34,6 +36,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.holdings.due import Due, due_key
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.ledger.market.reading.budget import cursor_of, page_of
 from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields
@@ -51,18 +54,18 @@ from p2pledger.primitives.responses.netting import (
     NettedLeg,
     NettingMarket,
 )
+from p2pledger.primitives.responses.pages import LossesPage
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.rates import rate_text
 
-__all__ = ["cycle_legs", "cycle_nets", "losses", "netting", "netting_tasks"]
+__all__ = ["cycle_legs", "cycle_nets", "losses", "losses_page", "netting", "netting_tasks", "party_legs"]
 
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 _MOST_CYCLES: Final = 200
 _MOST_NETS: Final = 5_000
-_FEW_ACCOUNTS: Final = 16
 
 
 def _market(read: Reading, fields: Fields) -> MarketRow:
@@ -128,27 +131,28 @@ def _cycle_line(read: Reading, books: Books, market: MarketRow, number: int) -> 
     )
 
 
-def _cycle(read: Reading, market: MarketRow, number: int, accounts: set[bytes] | None) -> tuple[Books, CycleLine]:
-    books = _forecast(read, market, accounts).books if number in (0, market.cycle) else read.books
+def _cycle(read: Reading, market: MarketRow, number: int, accounts: set[bytes]) -> tuple[Books, CycleLine]:
+    """Return a cycle. From rules version 5 on, the forecast for some accounts enters only their instructions."""
+    # The count of the forecast would tell an outsider how many trades the accounts have.
+    is_narrow = read.place.has(Gate.VIEW_INDEXES) and all(map(read.scope.may_read, accounts))
+    is_newest = number in (0, market.cycle)
+    books = _forecast(read, market, accounts if is_narrow else None).books if is_newest else read.books
     return books, _cycle_line(read, books, market, number or market.cycle)
 
 
+def _is_forecast(books: Books) -> bool:
+    return any(books.written())
+
+
 def _nets_of(
-    books: Books, market: MarketRow, number: int, accounts: set[bytes], after: bytes = b""
+    read: Reading, books: Books, cycle: bytes, accounts: set[bytes], after: bytes = b""
 ) -> Iterator[tuple[bytes, Net]]:
-    """Yield the nets of these accounts, or of all, by asset and account. A few stored ones are found asset by asset."""
-    cycle = cycle_id(market, number)
+    """Yield the nets of these accounts, or of all, by asset and account."""
     start = Net.key(cycle, after) if after else None
-    if not 0 < len(accounts) <= _FEW_ACCOUNTS or (market.mode is NettingMode.BOTH and number == market.cycle):
-        rows = books.rows(Net, Net.prefix(cycle), start)
-        yield from ((key, row) for key, row in rows if not accounts or key[37:69] in accounts)
-        return
-    cursor = start
-    while first := next((key for key, _ in books.rows(Net, Net.prefix(cycle), cursor)), b""):
-        for key in sorted(Net.key(cycle, first[21:37], account) for account in accounts):
-            if key > (start or b"") and (row := books.row(Net, key)) is not None:
-                yield key, row
-        cursor = first[:37].ljust(len(first), b"\xff")
+    if accounts and not _is_forecast(books):
+        return nets_of(read.version, cycle, accounts, start)
+    rows = books.rows(Net, Net.prefix(cycle), start)
+    return ((key, row) for key, row in rows if not accounts or key[37:69] in accounts)
 
 
 def netting(read: Reading, fields: Fields) -> NettingMarket:
@@ -195,11 +199,9 @@ def cycle_nets(read: Reading, fields: Fields) -> CycleNets:
     market, number = _market(read, fields), fields.integer("cycle", most=2**32 - 1)
     party, after = optional(fields, "party"), optional(fields, "after", 48)
     accounts = set(read.accounts(party)) if party else set()
-    # The count of the forecast would tell an outsider how many trades the party has.
-    is_narrow = read.place.has(Gate.VIEW_INDEXES) and all(map(read.scope.may_read, accounts))
-    books, line = _cycle(read, market, number, accounts if is_narrow else None)
+    books, line = _cycle(read, market, number, accounts)
     lines: list[NetLine] = []
-    for key, row in _nets_of(books, market, line.number, accounts, after):
+    for key, row in _nets_of(read, books, cycle_id(market, line.number), accounts, after):
         asset, account = key[21:37], key[37:69]
         if not _may_read(read, market, account, asset):
             continue
@@ -212,14 +214,26 @@ def cycle_nets(read: Reading, fields: Fields) -> CycleNets:
 
 def cycle_legs(read: Reading, fields: Fields) -> CycleLegs:
     """The legs that a cycle nets; or only those of the instructions that it removed."""
+    return _legs(read, fields, set())
+
+
+def party_legs(read: Reading, fields: Fields) -> CycleLegs:
+    """The legs in a cycle that a party delivers or receives; or only those that the cycle removed."""
+    return _legs(read, fields, set(read.accounts(fields.binary("party", 32))))
+
+
+def _legs(read: Reading, fields: Fields, accounts: set[bytes]) -> CycleLegs:
     market = _market(read, fields)
-    books, line = _cycle(read, market, fields.integer("cycle", most=2**32 - 1), None)
+    books, line = _cycle(read, market, fields.integer("cycle", most=2**32 - 1), accounts)
     only_removed, after = fields.value(), optional(fields, "after", 40)
     if only_removed not in (0, 1):  # Released clients send a number, and the HTTP API a switch.
         raise NoView("bad_arguments", "removed is neither true nor false")
-    prefix, kept = cycle_id(market, line.number), "settled" if line.settled else "pending"
+    cycle, kept = cycle_id(market, line.number), "settled" if line.settled else "pending"
+    start = Entry.key(cycle, after) if after else None
+    is_forecast = _is_forecast(books)
+    entries = books.rows(Entry, Entry.prefix(cycle), start) if is_forecast else entries_of(read, cycle, accounts, start)
     lines: list[NettedLeg] = []
-    for key, entry in books.rows(Entry, Entry.prefix(prefix), Entry.key(prefix, after) if after else None):
+    for key, entry in entries:
         if only_removed and not entry.is_removed:
             continue
         identifier = key[29:61]
@@ -227,6 +241,8 @@ def cycle_legs(read: Reading, fields: Fields) -> CycleLegs:
         outcome = "gridlocked" if entry.is_gridlocked else "removed" if entry.is_removed else kept
         for index, leg in enumerate(entry.legs):
             sides = (leg.giver, leg.taker)
+            if accounts and accounts.isdisjoint(sides):
+                continue
             if read.scope.may_read(row.by) or any(_may_read(read, market, side, leg.asset) for side in sides):
                 moved = (leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount)
                 is_short = entry.is_removed and index == entry.short_leg
@@ -245,20 +261,36 @@ def _loss_line(books: Books, market: MarketRow, member: bytes, creditor: bytes, 
 
 def losses(read: Reading, fields: Fields) -> Losses:
     """The claims on a member that did not pay or is in default. A creditor reads its own."""
-    books, market, member = read.books, _market(read, fields), fields.binary("member", 32)
+    market, member = _market(read, fields), fields.binary("member", 32)
+    return Losses(*_default_of(read, market, member), tuple(_loss_lines(read, market, member, b"")))
+
+
+def losses_page(read: Reading, fields: Fields) -> LossesPage:
+    """A page of the claims on a member, by creditor."""
+    market, member, after = _market(read, fields), fields.binary("member", 32), cursor_of(fields)
+    page = page_of(_loss_lines(read, market, member, after[:32]), attrgetter("creditor"), after)
+    return LossesPage(*_default_of(read, market, member), *page)
+
+
+def _loss_lines(read: Reading, market: MarketRow, member: bytes, after: bytes) -> Iterator[LossLine]:
+    books, has_lines = read.books, False
     read.require_account(member)
     reads_all = read.scope.may_read_any((member, operator_of(books, market)))
-    lines = [
-        _loss_line(books, market, member, key[49:], debt)
-        for key, debt in books.rows(Debt, Debt.prefix(market.id, member))
-        if reads_all or read.scope.may_read(key[49:])
-    ]
-    if not reads_all and not lines:
+    start = Debt.key(market.id, member, after) if after else None
+    for key, debt in books.rows(Debt, Debt.prefix(market.id, member), start):
+        if reads_all or read.scope.may_read(key[49:]):
+            has_lines = True
+            yield _loss_line(books, market, member, key[49:], debt)
+    if not reads_all and not has_lines:
         raise read.scope.refusal(f"the debts of {read.called(member)}")
-    row = books.row(DefaultRow, DefaultRow.key(default_id(market, member))) or DefaultRow(market.name, member, NEVER)
+
+
+def _default_of(read: Reading, market: MarketRow, member: bytes) -> tuple[str, bytes, bytes, int, int, int, int, int]:
+    """Return the fields of ``Losses`` before its lines."""
+    key = DefaultRow.key(default_id(market, member))
+    row = read.books.row(DefaultRow, key) or DefaultRow(market.name, member, NEVER)
     money = (market.money, read.decimals(market.money) if market.money else 0)
-    times = (row.declared.time_ms, row.ended.time_ms)
-    return Losses(market.name, member, *money, *times, row.closed_out, row.unpriced, tuple(lines))
+    return market.name, member, *money, row.declared.time_ms, row.ended.time_ms, row.closed_out, row.unpriced
 
 
 def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
@@ -266,7 +298,7 @@ def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for _, market in list(read.books.rows(MarketRow)):
         cycle = _forecast(read, market, accounts)
         reference, closes_ms = cycle.spot.reference, cycle.row.due_ms or cycle.place.time_ms
-        for key, net in () if cycle.is_closing else _nets_of(cycle.books, market, market.cycle, accounts):
+        for key, net in () if cycle.is_closing else _nets_of(read, cycle.books, cycle.id, accounts):
             asset, account = key[21:37], key[37:69]
             if (room := cycle.room(asset + account)) < 0:
                 lacks = lacks_text(short_line(read, account, asset, -net.net, room - net.net))

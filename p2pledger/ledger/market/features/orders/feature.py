@@ -43,9 +43,10 @@ ORDERS: Final = Feature(
     views=(
         View("orders", views.orders, (Reference("after", optional=True),), Tells.OWN),
         View("order_records", views.order_records, (Reference("after", optional=True),), Tells.OWN),
+        View("party_orders", views.party_orders, (Account("party"), Reference("after", optional=True)), Tells.OWN),
         View("explain", views.explain, _EXPLAIN, Tells.PUBLIC),
     ),
-    indexes=(indexes.RELEASES,),
+    indexes=(indexes.RELEASES, indexes.ORDERS_NAMING),
     invariants=(check_orders,),
     encumbrancers=NotApplicable("frozen units stay in their bucket, and a guard stops their movement"),
     tasks=_NO_DEBT,

@@ -1,10 +1,20 @@
-"""The index of releases, by the order that they lift."""
+"""The indexes of regulatory orders: by the accounts that they name, and of releases by the order that they lift."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
+from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.orders import OrderRow
-from p2pledger.ledger.market.reading.indexes import Index
+from p2pledger.ledger.market.reading.indexes import EVERYBODY, Index
+
+
+def _accounts_named(books: Books, key: bytes, row: OrderRow) -> Iterator[bytes]:
+    yield from filter(None, (row.party, row.account, row.authority, row.approver, row.target))
+    if not (row.party or row.account or row.lifts):
+        yield EVERYBODY
+
 
 RELEASES: Final = Index(24, OrderRow, lambda books, key, row: (row.lifts,) if row.lifts else ())
+ORDERS_NAMING: Final = Index(30, OrderRow, _accounts_named)

@@ -2,45 +2,54 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from itertools import islice
 
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.orders import OrderRow, name_of
-from p2pledger.ledger.market.conditions.parties import party_of
-from p2pledger.ledger.market.features.orders.indexes import RELEASES
+from p2pledger.ledger.market.conditions.parties import holder_of, party_of
+from p2pledger.ledger.market.features.orders.indexes import ORDERS_NAMING, RELEASES
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.ledger.market.reading.budget import Pager
+from p2pledger.ledger.market.reading.indexes import EVERYBODY
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.views import Decision, OrderLine, OrderList, OrderRecord, OrderRecords, WeighedLine
 from p2pledger.primitives.schema.forms import operation_name
 
-__all__ = ["explain", "order_records", "orders"]
+__all__ = ["explain", "order_records", "orders", "party_orders"]
 
 
 def orders(read: Reading, fields: Fields) -> OrderList:
-    """Orders of authority by identifier, a page of them behind ``after``."""
-    after = optional(fields, "after")
-    lines: list[OrderLine] = []
-    for key, row in read.books.rows(OrderRow, after=after or None):
-        if len(lines) == PAGE:
-            break
-        if not _concerns(read, row):
-            continue
-        lines.append(_order_line(key, row))
-    return OrderList(tuple(lines))
+    """A page of regulatory orders, by identifier. A full page has 1,000 lines, and its last one is the cursor."""
+    rows = read.books.rows(OrderRow, after=optional(fields, "after") or None)
+    page = islice((each for each in rows if _concerns(read, each[1])), PAGE)
+    return OrderList(tuple([_order_line(key, row) for key, row in page]))
 
 
 def order_records(read: Reading, fields: Fields) -> OrderRecords:
-    """The same, with when each was made and ended, and which release lifted which order."""
-    after = optional(fields, "after")
-    rows = (each for each in read.books.rows(OrderRow, after=after or None) if _concerns(read, each[1]))
+    """A page of regulatory orders, with when each was made and ended, and which release lifted which order."""
+    return _records(read, read.books.rows(OrderRow, after=optional(fields, "after") or None))
+
+
+def party_orders(read: Reading, fields: Fields) -> OrderRecords:
+    """A page of the regulatory orders that name a party or one of its accounts, or that apply to everybody."""
+    party = fields.binary("party", 32)
+    subjects = {*read.accounts_for("the orders over", party), holder_of(read.known, party), EVERYBODY}
+    return _records(read, read.indexed(ORDERS_NAMING, subjects, optional(fields, "after")))
+
+
+def _records(read: Reading, candidates: Iterable[tuple[bytes, OrderRow]]) -> OrderRecords:
+    pager = Pager(read)
+    rows = (each for each in pager.rows(candidates) if _concerns(read, each[1]))
     page = dict(islice(rows, PAGE))
+    has_more = any(rows)
     lifted_by = {row.lifts: key for key, row in read.indexed(RELEASES, page)}
     lines = [
         OrderRecord(_order_line(key, row), row.entered_ms, row.ended_ms, row.lifts, lifted_by.get(key, b""))
         for key, row in page.items()
     ]
-    return OrderRecords(tuple(lines), lines[-1].line.id if any(rows) else b"")
+    return OrderRecords(tuple(lines), lines[-1].line.id if has_more else pager.next)
 
 
 def _concerns(read: Reading, row: OrderRow) -> bool:

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import cache
-from itertools import accumulate
+from itertools import accumulate, islice
 
 from p2pledger.ledger.market.conditions.money import Money
 from p2pledger.ledger.market.feature import (
     Receivable,
 )
 from p2pledger.ledger.market.features.payments.indexes import WAITING_PAYMENTS
-from p2pledger.ledger.market.features.payments.rules import Payment, queue_of
+from p2pledger.ledger.market.features.payments.rules import MOST_AT_ONCE, Payment, queue_of
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
+from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.responses.views import TaskLine
 
 
@@ -23,7 +24,9 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
     @cache
     def running_totals(asset: bytes) -> dict[bytes, int]:
-        queue = dict(queue_of(read.books, asset))
+        """A bank reads its whole queue. For a customer the rest belongs to others, so it reads only the head."""
+        is_bank = require_asset(read.books, asset).issuer in accounts
+        queue = dict(islice(queue_of(read.books, asset), None if is_bank else MOST_AT_ONCE))
         return dict(zip(queue, accumulate(queue.values()), strict=True))
 
     for identifier, row in read.queued(WAITING_PAYMENTS, accounts, DueKind.PAYMENT_RETRY):
@@ -40,10 +43,12 @@ def _payment_tasks(
         return
     what = f"payment {identifier.hex()[:8]} waits for reserves of the payer's bank"
     money = books.row(Money, row.source_asset)
-    if money is not None:
-        needed = totals(row.source_asset)[identifier]
+    if money is not None and read.scope.may_read(money.reserve_account, money.reserve_asset):
+        needed = totals(row.source_asset).get(identifier)
         free = books.holding(money.reserve_asset, money.reserve_account).free
-        if free < needed and read.scope.may_read(money.reserve_account, money.reserve_asset):
+        if needed is None:
+            what += f": at least {MOST_AT_ONCE} payments are before it"
+        elif free < needed:
             what += f": {lacks_text(short_line(read, money.reserve_account, money.reserve_asset, needed, free))}"
             what += " for it and those before it" if needed > row.amount else ""
     for account in concerned:

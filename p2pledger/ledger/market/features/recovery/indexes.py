@@ -1,19 +1,27 @@
-"""The indexes of running time locks. Their rows do not name the guardians in force."""
+"""The indexes of running time locks, by the account, its guardians in force, and whoever started a recovery."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.features.recovery.rules import GuardiansChange, RecoveryRow, RecoveryStatus
-from p2pledger.ledger.market.reading.indexes import EVERYBODY, Index
+from p2pledger.ledger.market.features.recovery.rules import (
+    GuardiansChange,
+    GuardiansRow,
+    RecoveryRow,
+    RecoveryStatus,
+    guardians_of,
+)
+from p2pledger.ledger.market.reading.indexes import Index
 
 
-def _everybody_if_pending(books: Books, key: bytes, row: RecoveryRow) -> Iterator[bytes]:
-    if row.status is RecoveryStatus.PENDING:
-        yield EVERYBODY
+def _account_and_guardians(books: Books, key: bytes, row: GuardiansChange | RecoveryRow) -> tuple[bytes, ...]:
+    return key[1:33], *guardians_of(books, key[1:33]).guardians
 
 
-PENDING_RECOVERIES: Final = Index(22, RecoveryRow, _everybody_if_pending)
-GUARDIANS_CHANGES: Final = Index(23, GuardiansChange, lambda books, key, row: (EVERYBODY,))
+def _accounts_if_pending(books: Books, key: bytes, row: RecoveryRow) -> tuple[bytes, ...]:
+    return (*_account_and_guardians(books, key, row), *row.by) if row.status is RecoveryStatus.PENDING else ()
+
+
+PENDING_RECOVERIES: Final = Index(22, RecoveryRow, _accounts_if_pending, inputs=(GuardiansRow,))
+GUARDIANS_CHANGES: Final = Index(23, GuardiansChange, _account_and_guardians, inputs=(GuardiansRow,))

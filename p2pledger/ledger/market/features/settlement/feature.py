@@ -21,6 +21,7 @@ from p2pledger.ledger.market.features.settlement.credit.commitments import (
     end_for_order,
     return_due,
 )
+from p2pledger.ledger.market.features.settlement.credit.indexes import GRANTED
 from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.ledger.market.features.settlement.fails import rules as fail_rules
 from p2pledger.ledger.market.features.settlement.fails import views as fail_views
@@ -102,6 +103,7 @@ SETTLEMENT: Final = Feature(
         indexes.UNPRICED_PENALTIES,
         indexes.MANDATES,
         indexes.MARKET_CLAIMS,
+        *GRANTED,
     ),
     invariants=(check_settlement,),
     encumbrancers=(

@@ -23,6 +23,7 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, am
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
+from p2pledger.ledger.market.reading.indexes import request_indexing
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
@@ -109,6 +110,7 @@ def open_position(
     if row is None:
         row = CommitmentRow(position.reference)
         books.put(Position, Position.key(row.reference), position)
+        request_indexing(books, place, CommitmentRow.table)
     elif place.time_ms < row.ends_ms:
         return row
     else:  # Due work may be behind: yesterday's units do not pass into today.

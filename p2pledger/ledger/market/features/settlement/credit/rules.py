@@ -14,6 +14,7 @@ from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.features.settlement.credit.commitments import Position, open_position, return_unused
 from p2pledger.ledger.market.features.settlement.rows import AffirmationRow, affirmation_key
 from p2pledger.ledger.market.holdings.flags import set_account_flag
+from p2pledger.ledger.market.reading.indexes import request_indexing
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.ledger.tables import AccountFlag
 from p2pledger.primitives.frozen_records import replace
@@ -64,11 +65,12 @@ class SetLimitRule:
         permissions.require(books, place, grantor, operation.code, asset=asset, amount=operation.limit)
         _require_grantor(books, kind, grantor, account)
         key = limit_key(kind, account, asset, grantor)
-        row = books.row(LimitRow, key) or LimitRow(grantor)
-        if row.grantor != grantor:
-            if row.is_active or row.used:
+        row = books.row(LimitRow, key)
+        if row is None or row.grantor != grantor:
+            if row is not None and (row.is_active or row.used):
                 raise Refused(Reason.ALREADY_REGISTERED, "another grantor's credit line is active or in use")
             row = LimitRow(grantor)
+            request_indexing(books, place, LimitRow.table)
         books.put(LimitRow, key, replace(row, is_active=True, limit=operation.limit))
         if kind is LimitKind.TRUST:
             set_account_flag(books, account, AccountFlag.TRUST_LIMITED, True)

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from heapq import merge
+from itertools import chain, groupby
+from operator import itemgetter
 
 from p2pledger import core
-from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.limits import LimitRow, available_under, limit_prefix
 from p2pledger.ledger.market.conditions.parties import has_role
 from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
+from p2pledger.ledger.market.features.settlement.credit.indexes import GRANTED, grantor_of
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.ledger.market.reading.budget import Pager
 from p2pledger.ledger.market.reading.readers import Reader
-from p2pledger.ledger.tables import PART_KEY_WIDTH, Table
+from p2pledger.ledger.tables import PART_KEY_WIDTH
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.parties import Role
@@ -31,16 +34,30 @@ def limits(read: Reading, fields: Fields) -> Limits:
     accounts = set(read.accounts_for("the limits of", party)) if party else None
     lines: list[LimitLine] = []
     pager = Pager(read, 3)
-    for key, data in pager.rows(queries.rows(read.version, Table.CREDIT, after=after or None)):
-        if key[0] > CommitmentRow.kind:
-            break
-        limit = None if key[0] == CommitmentRow.kind else LimitRow.decode(data)
-        sides = key[1:33], key[49:] if limit is None else limit.grantor
+    for key, row in pager.rows(_candidates(read, accounts, after)):
+        sides = key[1:33], grantor_of(key, row)
         if read.scope.may_read_any(sides) if accounts is None else not accounts.isdisjoint(sides):
-            lines.append(_position_line(read, key, data) if limit is None else _limit_line(read, key, limit))
+            lines.append(_limit_line(read, key, row) if isinstance(row, LimitRow) else _position_line(read, key, row))
             if len(lines) == PAGE:
                 return Limits(tuple(lines), key)
     return Limits(tuple(lines), pager.next)
+
+
+def _candidates(
+    read: Reading, accounts: set[bytes] | None, after: bytes
+) -> Iterator[tuple[bytes, LimitRow | CommitmentRow]]:
+    """Yield limits and positions in key order, including all that these accounts have or have granted."""
+    for index in GRANTED:
+        prefix = index.row_prefix
+        if prefix < after[:1]:
+            continue
+        start = after if after.startswith(prefix) else b""
+        if accounts is None or not read.has_indexes:
+            yield from read.books.rows(index.row, prefix, start or None)
+            continue
+        own = (read.books.rows(index.row, prefix + account, start or None) for account in sorted(accounts))
+        rows = merge(chain.from_iterable(own), read.indexed(index, accounts, start), key=itemgetter(0))
+        yield from (each for each, _ in groupby(rows))
 
 
 def _limit_line(read: Reading, key: bytes, row: LimitRow) -> LimitLine:
@@ -52,8 +69,8 @@ def _limit_line(read: Reading, key: bytes, row: LimitRow) -> LimitLine:
     )  # fmt: skip
 
 
-def _position_line(read: Reading, key: bytes, data: bytes) -> LimitLine:
-    position, row = Position(key[1:33], key[33:49], key[49:]), CommitmentRow.decode(data)
+def _position_line(read: Reading, key: bytes, row: CommitmentRow) -> LimitLine:
+    position = Position(key[1:33], key[33:49], key[49:])
     is_active = read.place.time_ms < row.ends_ms
     available = position.available(read.books, row) if is_active else 0
     return LimitLine(

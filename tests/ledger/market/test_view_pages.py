@@ -1,0 +1,191 @@
+"""Every view has a row budget. Every list has a cursor, and its pages together are the whole list."""
+
+import sys
+from collections import Counter
+from dataclasses import replace
+from functools import cache
+from typing import get_type_hints
+
+import pytest
+
+from p2pledger.contracts.terms import Terms
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.features.drafts import views as draft_views
+from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
+from p2pledger.ledger.market.features.instruments.mirrors import Statement
+from p2pledger.ledger.market.features.netting import views as netting_views
+from p2pledger.ledger.market.features.netting.cover import Debt
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.ledger.market.features.repo import views as repo_views
+from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.ledger.market.holdings.due import DueKind, Parked, ParkedFor, due_key
+from p2pledger.ledger.market.overview.views import ARGUMENTS, VIEWS, NoView, view
+from p2pledger.ledger.market.reading import budget
+from p2pledger.ledger.tables import EvidenceRow
+from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
+from p2pledger.primitives.market.changes import SetParameter
+from p2pledger.primitives.market.contracts import AgreeContract
+from p2pledger.primitives.market.credit import CommitUnits, LimitKind
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.pages import joined
+from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.text.rates import NO_RATE
+from tests.ledger.market.authority import by_authority
+from tests.ledger.market.credit_world import grant
+from tests.ledger.market.governance import council
+from tests.ledger.market.market_world import BOND, CASH, SHARE, account, opened
+from tests.ledger.market.netting.house import NET, SSE, house, run, trade
+from tests.ledger.market.test_drafts import posting
+from tests.ledger.market.test_repos import TERMS
+from tests.ledger.market.trading import TODAY, salt
+from tests.ledger.small_market import key
+
+ALICE, BOB, CAROL, BROKER = map(account, ("alice", "bob", "carol", "broker"))
+POOL = opened("broker", "pool")
+OTHERS = ("bob", "carol", "dave")
+
+CURSORS = {"orders": lambda page: page.lines and page.lines[-1].id, "repos": lambda page: page.more}
+CURSORS["venue_report"] = CURSORS["orders"]
+"""The cursors that are not in a field ``next``."""
+PAGED = sorted(name for name, form in ARGUMENTS.items() if {"after", "skip"} & {field.name for field in form})
+TWINS = {name: paged for name in VIEWS if (paged := f"{name.removesuffix('_with_progress')}_page") in VIEWS}
+"""Released views without a cursor, and the views that give the same lines in pages."""
+SINGLE = {
+    "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
+    "recovery repo",
+    "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
+    "the operations in the question": "explain shortages signers",
+}
+"""The views that need no cursor, by their subject."""
+
+
+def add_rare_rows(books, place, instruction):
+    """Write the rows that only faults, fails and defaults leave."""
+    for number, other in enumerate(map(account, OTHERS), 1):
+        books.put_evidence(other, 0, EvidenceRow(number, 1, 0))
+        books.put(Statement, BOND + number.to_bytes(4), Statement(0, number % 2, bytes(32), 1, 1))
+        books.put(Debt, Debt.key(NET.encode().ljust(16, b"\0"), ALICE, other), Debt(number))
+        owe(books, place, ALICE, other, CASH, number, DebtCause.REPO, bytes(32))
+        penalty = Penalty(TODAY + number, 0, ALICE, other, BOND, 1, True, NO_RATE, 1, CASH)
+        books.put(Penalty, penalty.key_under(instruction), penalty)
+        park(books, number)
+
+
+def park(books, number):
+    task = due_key(number, DueKind.ESCROW_EXPIRY, bytes(32))
+    books.put(Parked, Parked.key(task), Parked(1, 1, (ALICE,)))
+    books.put(ParkedFor, ParkedFor.key(ALICE, task), ParkedFor())
+
+
+def write(world, add):
+    with world.version.branch() as branch:
+        books = Books(branch)
+        add(books)
+        books.post(branch)
+        world.version, _ = update_indexes(world.version, branch.commit(), world.place, in_bulk=False)
+
+
+@cache
+def market():
+    """Return a world in which each list has several lines for Alice, and the arguments that ask for them."""
+    world = house(alice={BOND: 1_000, SHARE: 1_000, CASH: 10**6}, **{name: {CASH: 10**6} for name in OTHERS})
+    world.witnessed = False
+    trades = [trade(world, "alice", other) for other in OTHERS]
+    run(world)
+    height = world.height
+    world.open("broker", "pool")
+    world.do(RegisterAccount(POOL, BROKER, account("csdc"), Tier.BROKER, AccountKind.OMNIBUS), "broker", "pool", "csdc")
+    world.do([Transfer(ALICE, POOL, BOND, 100), CommitUnits(ALICE, SSE, BOND, 5, NET)], "alice")
+    loan = Terms.read(
+        {
+            "contractType": "PAM", "contractRole": "RPA", "statusDate": "2026-03-02", "currency": asset_text(CASH),
+            "initialExchangeDate": "2027-03-02", "maturityDate": "2028-03-02", "notionalPrincipal": "1",
+            "gracePeriod": "P1D",
+        }
+    )  # fmt: skip
+    for days, other in enumerate(OTHERS, 1):
+        world.do(Allocate(POOL, b"", account(other), BOND, 10), "broker")
+        world.do(AgreeContract(ALICE, account(other), salt(), loan.encode()), "alice", other)
+        world.do(replace(TERMS, other=account(other), calendar=""), "alice", other)
+        dates = TODAY + days, TODAY + days + 1
+        coupon = AnnounceAction(account("issuer"), salt(), ActionKind.INTEREST, BOND, 1, CASH, 1, *dates)
+        world.do(coupon, "issuer", "csdc")
+        world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
+        grant(world, LimitKind.COUNTERPARTY, "alice", other, CASH, 5)
+        grant(world, LimitKind.COUNTERPARTY, other, "alice", CASH, 5)
+        council.propose(world, SetParameter("due_per_block", 500 + days))
+        world.do(posting(world, Transfer(ALICE, BOB, BOND, 1), by=other), other)
+    write(world, lambda books: add_rare_rows(books, world.place, trades[0]))
+    values = {
+        **dict.fromkeys(("party", "subject", "member", "who"), ALICE), "reader": account("regulator"), "account": POOL,
+        "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,
+        "instruction": trades[0], "limit": 100, "reference": "", "operation": Transfer.code, "number": 1,
+        "operations": (encode(Issue(BOND, BOB, 1).values()),),
+        **dict.fromkeys(("contract", "repo", "draft"), bytes(32)), **dict.fromkeys(("skip", "amount", "removed"), 0),
+    }  # fmt: skip
+    return world, values
+
+
+def ask(name, world=None, **given):
+    values = {**market()[1], "after": 0 if name == "proposals" else b"", **given}
+    world, arguments = world or market()[0], tuple(values.get(field.name, b"") for field in ARGUMENTS[name])
+    data = view(world.version, world.place, key("regulator").public_key, name, arguments)
+    return unpack(get_type_hints(VIEWS[name][1])["return"], data)
+
+
+def lines_of(page):
+    return getattr(page, "agreements", page.lines)
+
+
+def pages_of(name, **given):
+    pages = [ask(name, **given)]
+    while name == "settled" and (skip := sum(len(page.lines) for page in pages)) < pages[-1].count:
+        pages.append(ask(name, skip=skip))
+    while cursor := CURSORS.get(name, lambda page: getattr(page, "next", b""))(pages[-1]):
+        pages.append(ask(name, after=cursor, **given))
+    return pages
+
+
+def test_each_view_has_a_cursor_or_needs_none():
+    single = [name for names in SINGLE.values() for name in names.split()]
+    assert sorted([*PAGED, *TWINS, *single]) == sorted(VIEWS)
+
+
+@pytest.mark.parametrize("name", VIEWS)
+def test_each_view_is_refused_by_name_beyond_its_budget(name, monkeypatch):
+    market()
+    monkeypatch.setattr(budget, "MAX_ROWS", 0)
+    with pytest.raises(NoView, match=f"the view {name} would read more than") as caught:
+        ask(name)
+    assert caught.value.code == "too_many_rows"
+
+
+@pytest.mark.parametrize("name", PAGED)
+def test_the_pages_of_a_view_are_its_whole_list(name, monkeypatch):
+    whole = ask(name)
+    released = {twin: ask(twin) for twin, paged in TWINS.items() if paged == name and twin != "contracts"}
+    for module in [each for called, each in sys.modules.items() if called.startswith("p2pledger.ledger.market")]:
+        if "PAGE" in vars(module):
+            monkeypatch.setattr(module, "PAGE", 2 if module is repo_views else 1)
+    for module, limit in ((budget, "_PAGE_BYTES"), (draft_views, "_PAGE_BYTES"), (netting_views, "_MOST_NETS")):
+        monkeypatch.setattr(module, limit, 1)
+    pages = pages_of(name, limit=1)
+    assert 0 < len(lines_of(pages[0])) < len(lines_of(whole))
+    assert tuple(line for page in pages for line in lines_of(page)) == lines_of(whole)
+    for response in released.values():
+        assert joined(type(response), pages) == response
+
+
+def test_tasks_list_all_drafts_and_parked_tasks():
+    world = house(alice={BOND: 1})
+    world.witnessed = False
+    for poster in (*OTHERS, "broker"):
+        drafts = [posting(world, Transfer(ALICE, BOB, BOND, 1), by=poster) for _ in range(251)]
+        world.block(*(world.signed(drafts[at : at + 32], poster) for at in range(0, len(drafts), 32)))
+    write(world, lambda books: [park(books, number) for number in range(1_001)])
+    lines = [line for page in pages_of("tasks_page", world=world) for line in page.lines]
+    assert Counter(line.what for line in lines) == {"sign_draft": 1_004, "retry_task": 1_001}
