@@ -228,9 +228,9 @@ def test_the_other_views_in_words_and_as_json(p2pledger: Command, place: tuple[s
     assert {"bucket": "free", "power": "freeze", "outcome": "effective now"} in cells
     assert "| settling" in p2pledger("orders", "table").data
     assert p2pledger("orders", "list", "--json", *place).values["lines"] == []
-    assert p2pledger("orders", "list", *place).code == 0
+    assert p2pledger("orders", "list", "--party", "broker-3", *place).code == 0
     report = p2pledger("venue", "report", "CCDC", "--json", *place).values
-    assert (report["settled"], report["lines"]) == (0, [])
+    assert (report["settled"], report["lines"], report["next"]) == (0, [], "")
     assert "0 settled" in p2pledger("venue", "report", "CCDC", *place).talk
     assert json.dumps(report)
 

@@ -8,6 +8,7 @@ import pytest
 from p2pledger.ledger.market.catalogue import check_invariants
 from p2pledger.ledger.market.conditions.limits import LimitRow
 from p2pledger.ledger.market.features.payments.rules import MOST_AT_ONCE
+from p2pledger.ledger.market.features.recovery.rules import GuardiansRow
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.market.overview.views import response_of
 from p2pledger.ledger.market.reading.access import Reading
@@ -27,6 +28,7 @@ from tests.ledger.market.market_world import BASE_CASH, BOND, CASH, SHARE, accou
 from tests.ledger.market.netting.house import NET, SSE, house, join, run, trade, traded
 from tests.ledger.market.test_indexes import without_indexes
 from tests.ledger.market.test_payments import pay
+from tests.ledger.market.test_view_pages import write
 from tests.ledger.market.trading import dvp, instruct, leg
 from tests.ledger.small_market import key
 
@@ -124,6 +126,15 @@ def test_tasks_read_no_recovery_of_others(party):
     assert [line.what for line in answer_beside_others(world, asking("tasks", party), add_others)] == [
         "check_recovery"
     ] * 2
+
+
+def test_a_recovery_is_indexed_again_when_only_the_guardians_change():
+    world = founded()
+    world.do(SetRecovery(ALICE, (DAVE,), 1, 48), "alice")
+    world.do(StartRecovery(ALICE, (DAVE,), Policy.of(key("new").public_key)), "dave")
+    write(world, lambda books: books.put(GuardiansRow, GuardiansRow.key(ALICE), GuardiansRow((CAROL,), 1, 48, False)))
+    assert check_invariants(world.version) == []
+    assert [line.what for line in counted(world, asking("tasks", CAROL))[0]] == ["check_recovery"]
 
 
 def test_a_payer_reads_only_the_head_of_its_banks_queue():
