@@ -19,6 +19,7 @@ from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import RedirectResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from p2pledger.network.transport.callers import address_group
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.web.problems import Problematic, response_to
 
@@ -44,8 +45,8 @@ _HEADERS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """Under which names and where this interface is reached. ``proxies``: addresses whose ``X-Forwarded-Prefix`` is
-    believed. ``members_only``: nobody reads without the token of a member."""
+    """Under which names and where this interface is reached. ``proxies``: addresses whose ``X-Forwarded-Prefix`` and
+    ``X-Forwarded-For`` are believed. ``members_only``: nobody reads without the token of a member."""
 
     names: Collection[str] = ()
     prefix: str = ""
@@ -76,6 +77,20 @@ class Reach:
         if forwarded and client in self.proxies and _PREFIX.fullmatch(forwarded):
             return forwarded
         return self.prefix
+
+    def client_of(self, headers: Headers, peer: str) -> str:
+        """Return the address (IPv6: the /64) that a request counts against.
+
+        Each proxy appends the address that called it to ``X-Forwarded-For``. So the header is read from its end, for as
+        long as the addresses are those of trusted proxies. The client may have written the rest.
+        """
+        forwarded = ",".join(headers.getlist("x-forwarded-for")).split(",")
+        while peer in self.proxies and forwarded:
+            try:
+                peer = str(ip_address(forwarded.pop().strip()))
+            except ValueError:
+                break
+        return address_group(peer, "")
 
 
 class Guard:

@@ -3,13 +3,16 @@
 Each event has an identifier, which is a place in the chain. A browser that was away gives the last one that it has got
 (``Last-Event-ID``) and gets all that came after it, each once, in order. Nothing is kept for a reader who is slow or
 away: what he has not fetched stays in the index.
+
+When all streams are taken, each client address is limited to an equal share: a newcomer displaces the newest stream of
+the address that has most. So one client cannot shut others out, and many behind one address can still use free streams.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -56,7 +59,8 @@ _Write: TypeAlias = Callable[[str], Awaitable[None]]
 class _Stream(Response):
     """Sends what ``tell`` writes, until that returns or the reader leaves."""
 
-    def __init__(self, tell: Callable[[_Write], Awaitable[None]]) -> None:
+    def __init__(self, tell: Callable[[_Write], Awaitable[None]], place: AbstractContextManager[None]) -> None:
+        self._place = place
         self.status_code, self.media_type, self._tell = 200, "text/event-stream", tell
         self.init_headers({"Cache-Control": "no-store", "X-Accel-Buffering": "no"})
 
@@ -70,12 +74,13 @@ class _Stream(Response):
         async def write(text: str) -> None:
             await send({"type": "http.response.body", "body": text.encode(), "more_body": bool(text)})
 
-        await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(until_he_leaves)
-            await self._tell(write)
-            await write("")
-            nursery.cancel_scope.cancel()
+        with self._place:
+            await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(until_he_leaves)
+                await self._tell(write)
+                await write("")
+                nursery.cancel_scope.cancel()
 
 
 class Live:
@@ -85,7 +90,8 @@ class Live:
         self._shelf = shelf
         self._limiter = trio.CapacityLimiter(1)
         self._news = trio.Event()
-        self._count = 0
+        self._streams: dict[str, list[trio.CancelScope]] = {}
+        """By client address, oldest first."""
         self._is_over = False
 
     async def run(self) -> None:
@@ -93,7 +99,7 @@ class Live:
         newest = -1
         while True:
             await trio.sleep(_LOOK_EVERY_S)
-            if self._count:
+            if self._streams:
                 height = await trio.to_thread.run_sync(self._height, limiter=self._limiter)
                 if height != newest:
                     newest = height
@@ -113,7 +119,7 @@ class Live:
             return past.index.height
         return -1  # The index is being made anew. The readers wake up, and are told.
 
-    async def stream(self, request: Request, token: Token | None) -> Response:
+    async def stream(self, request: Request, token: Token | None, client: str = "") -> Response:
         """The response, once its first part is there: whoever may not read it, or asks wrongly, is told by status."""
         for name in request.query_params:
             if name not in ("account", "after"):
@@ -124,32 +130,45 @@ class Live:
         who = request.query_params.get("account", "")
         asked, position = await trio.to_thread.run_sync(self._begin, who, after, token, limiter=self._limiter)
         first, position = await self._page(asked, position)
-        if self._count >= MOST_STREAMS:
-            hint = f"There are {MOST_STREAMS} streams at most: end one, or ask for pages of events"
-            raise Problematic("too many streams are open", hint=hint, code="busy")
         # Whoever loses the stream before its first event resumes from here, and not from a later "now".
         first = first or f"id: {position.height if after == 'now' else after.strip()}\n\n"
-        return _Stream(partial(self._follow, asked, first, position))
+        return _Stream(partial(self._follow, asked, first, position), self._place(client))
+
+    @contextmanager
+    def _place(self, client: str) -> Iterator[None]:
+        """Hold one of the streams, until the block ends or another client's share needs it. Problematic ``busy``."""
+        if sum(map(len, self._streams.values())) >= MOST_STREAMS:
+            most = max(self._streams.values(), key=len)
+            if len(most) < len(self._streams.get(client, ())) + 2:
+                hint = f"This address has its share of the {MOST_STREAMS} streams: end one, or ask for pages of events"
+                raise Problematic("too many streams are open", hint=hint, code="busy")
+            most.pop().cancel()
+        with trio.CancelScope() as scope:
+            own = self._streams.setdefault(client, [])
+            own.append(scope)
+            try:
+                yield
+            finally:
+                if scope in own:
+                    own.remove(scope)
+                    if not own:
+                        del self._streams[client]
 
     async def _follow(self, asked: _Asked, part: str, position: Position, write: _Write) -> None:
-        self._count += 1
-        try:
-            await write(f"retry: 1000\n\n{part}")
-            while not self._is_over:
-                news = self._news
-                try:
-                    part, position = await self._page(asked, position)
-                except P2PLedgerError as error:
-                    await write(_event("problem", "", asdict(problem_of(error))))
-                    return
-                if not part:
-                    with trio.move_on_after(_HEARTBEAT_S):
-                        await news.wait()
-                    part = "" if news.is_set() else ": nothing new\n\n"
-                if part:
-                    await write(part)
-        finally:
-            self._count -= 1
+        await write(f"retry: 1000\n\n{part}")
+        while not self._is_over:
+            news = self._news
+            try:
+                part, position = await self._page(asked, position)
+            except P2PLedgerError as error:
+                await write(_event("problem", "", asdict(problem_of(error))))
+                return
+            if not part:
+                with trio.move_on_after(_HEARTBEAT_S):
+                    await news.wait()
+                part = "" if news.is_set() else ": nothing new\n\n"
+            if part:
+                await write(part)
 
     async def _page(self, asked: _Asked, position: Position) -> tuple[str, Position]:
         return await trio.to_thread.run_sync(self._read, asked, position, limiter=self._limiter)

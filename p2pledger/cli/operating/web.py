@@ -28,7 +28,7 @@ def web(
     prefix: Annotated[str, typer.Option("--prefix", help="Below which path a proxy shows it, such as /ledger.")] = "",
     proxies: Annotated[
         list[str] | None,
-        typer.Option("--proxy", metavar="ADDRESS", help="A proxy whose X-Forwarded-Prefix counts; may be repeated."),
+        typer.Option("--proxy", metavar="ADDRESS", help="A proxy whose X-Forwarded-* headers count; may be repeated."),
     ] = None,
     members_only: Annotated[
         bool | None,
