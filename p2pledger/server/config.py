@@ -9,6 +9,7 @@ rules.json      the next rules version and who has approved it, if there is one
 contacts.json   where the validators listen; only in the node of an institution
 original, voted_view    tell the files of such a validator from a copy
 votes.db-records    the newest votes and blocks; present while the node runs, and after a crash
+scrub.json    the position and the findings of the check for damage
 votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      made by the node
 """
 

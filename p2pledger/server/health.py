@@ -3,15 +3,17 @@
 voting        it has a seat, hears a quorum and has caught up; or it produces blocks by work or stake
 following     it has caught up, and is not meant to vote
 waiting       the network has not admitted it, or has given it no seat
-connecting    it hears too few validators
+connecting    it hears too few validators: they are not connected, or have not answered for 15 s
 catching_up   the others have final blocks that it lacks
 observing     it has a seat, and does not vote: its vote log is lost, or it needs a restart
 stalled       work has waited for half a minute or more, and no block has become final
+damaged       it works, but an old block or a snapshot on its disk is damaged
 """
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 import trio
@@ -19,6 +21,7 @@ import trio
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.server.config import ServerConfig
+from p2pledger.server.heartbeat import Heartbeat, Silence
 from p2pledger.server.readiness import AGREEING, hears_enough
 
 if TYPE_CHECKING:  # Every command that asks a node imports this file, and needs neither the node nor the ledger.
@@ -27,7 +30,7 @@ if TYPE_CHECKING:  # Every command that asks a node imports this file, and needs
 __all__ = ["HEALTHY", "STATES", "Health", "Monitor"]
 
 HEALTHY: Final = ("voting", "following")
-STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", "stalled")
+STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", "stalled", "damaged")
 _NOT_ADMITTED: Final = ("stranger", "not_a_validator", "not_entitled", "expelled")
 _REFUSAL_HOLDS_S: Final = 15.0
 _STALLED_S: Final = 30.0
@@ -37,7 +40,7 @@ _SLACK_BLOCKS: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """``state`` is one of ``STATES``. ``unheard``: the names of the validators with which there is no session."""
+    """``state`` is one of ``STATES``. ``unheard``: the names of the validators that are not connected, or silent."""
 
     state: str
     sentence: str
@@ -58,9 +61,19 @@ class Monitor:
     """Judges one node when asked. ``least_height``: how far the network is known to be."""
 
     def __init__(
-        self, peer: Peer, config: ServerConfig, *, may_vote: bool, least_height: int, knows_votes: bool = False
+        self,
+        peer: Peer,
+        config: ServerConfig,
+        *,
+        may_vote: bool,
+        least_height: int,
+        knows_votes: bool = False,
+        damage: Callable[[], Sequence[object]] = tuple,
     ) -> None:
+        """``damage`` returns the findings of the background check."""
         self._peer = peer
+        self._damage = damage
+        self.heartbeat = Heartbeat(peer)
         self._config = config
         self._may_vote = may_vote
         self._knows_votes = knows_votes
@@ -80,12 +93,19 @@ class Monitor:
 
     def health(self) -> Health:
         peer, node = self._peer, self._peer.node
-        heard = {key for key, session in peer.nodes.items() if session.has_spoken}
+        silence = self.heartbeat.silence()
+        heard = {key for key, session in peer.nodes.items() if session.has_spoken} - silence.hung
         present = heard | {node.keypair.public_key}
+        if peer.is_relaying and silence.keys is not None and peer.genesis.engine in AGREEING:
+            present |= {seat.key for seat in node.validators.members} - silence.keys  # Heard through neighbours.
         unheard = tuple(sorted(seat.name for seat in node.validators.members if seat.key not in present))
         network_height = max(node.final_height, peer.believed_height, self._least_height)
+        state, sentence = self._judge(heard, unheard, network_height, silence)
+        if state in HEALTHY and (damage := self._damage()):
+            state, sentence = "damaged", f"{damage[0]}{f' (and {len(damage) - 1} more)' if len(damage) > 1 else ''}"
         return Health(
-            *self._judge(heard, unheard, network_height),
+            state,
+            sentence,
             height=node.final_height,
             network_height=network_height,
             state_root=node.final_outcome.state_root.hex(),
@@ -95,7 +115,9 @@ class Monitor:
             takes_submissions=node.takes_submissions,
         )
 
-    def _judge(self, heard: set[bytes], unheard: tuple[str, ...], network_height: int) -> tuple[str, str]:
+    def _judge(
+        self, heard: set[bytes], unheard: tuple[str, ...], network_height: int, silence: Silence
+    ) -> tuple[str, str]:
         genesis, node = self._peer.genesis, self._peer.node
         key, height = node.keypair.public_key, node.final_height
         has_seat = node.validators.signer_of(key) is not None
@@ -108,8 +130,10 @@ class Monitor:
             return "catching_up", f"height {height:,} of {network_height:,} ({100 * height // network_height} %)"
         is_alone = has_seat and len(node.validators) == 1
         is_enough = hears_enough(genesis.engine, node.validators, key, heard, self._config.degree)
+        if genesis.engine not in AGREEING or self._config.degree:  # Its neighbours do not stand for a quorum.
+            is_enough = is_enough and silence.reason in ("", "behind")
         if not is_alone and not (heard and is_enough):
-            return "connecting", f"it hears too few validators; missing: {', '.join(unheard)}"
+            return "connecting", f"it hears too few validators; missing: {', '.join(unheard) or 'recent producers'}"
         self._has_caught_up = True
         parameters = node.parameters
         usual_ms = parameters.view_timeout_cap_ms
@@ -117,6 +141,8 @@ class Monitor:
             usual_ms = 4 * parameters.finality_depth * parameters.slot_ms
         if stuck_s > max(_STALLED_S, 2 * usual_ms / 1_000):
             return "stalled", f"work is waiting, and no block has become final since height {height:,}"
+        if silence.reason == "behind" and not silence.has_new_session:
+            return "catching_up", f"a quorum knows of blocks above height {height:,} that are not final here"
         if self._config.read_only:
             return "following", "it checks every block, takes no submission and never votes"
         if genesis.engine in AGREEING and not has_seat:

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -18,18 +19,27 @@ import trio
 
 from p2pledger.ledger.state_size import TableSize
 from p2pledger.network.queries import NodeStatus
+from p2pledger.node.proposal_counts import OUTCOMES
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.server.attendance import Attendance
+from p2pledger.server.config import ServerConfig
 from p2pledger.server.contacts import host_and_port
 from p2pledger.server.health import STATES, Health
 from p2pledger.server.resources import memory
 from p2pledger.server.running import Stats
+from p2pledger.server.safety_stop import stop_in_force
+from p2pledger.server.scrubbing import Progress
 
 __all__ = ["Sample", "exposition", "serve_metrics"]
 
 _MOST_CONNECTIONS: Final = 16
 _MOST_REQUEST_BYTES: Final = 8_192
 _PATIENCE_S: Final = 5.0
+_CLEARED_S: Final = 0.1
+"""Between two looks for a cleared stop. The port must be free before the node has started again."""
+_HEALTHY_HELP: Final = "1 while the node is voting or following."
+_STOP_HELP: Final = "1 while a safety stop keeps the node from starting."
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,22 +55,30 @@ class Sample:
     faults_contained: int = 0
     has_parked_tasks: bool = False
     tables: tuple[TableSize, ...] = ()
+    attendance: Sequence[Attendance] = ()
+    scrubbed: Progress | None = None
+    index_height: int | None = None
+    export_height: int | None = None
+
+
+def _add(
+    lines: list[str], name: str, about: str, values: float | Mapping[str, float], prefix: str = "p2pledger_"
+) -> None:
+    name = prefix + name
+    lines.extend((f"# HELP {name} {about}", f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}"))
+    rows = values if isinstance(values, Mapping) else {"": values}
+    lines.extend(f"{name}{labels} {value}" for labels, value in rows.items())
 
 
 def exposition(sample: Sample) -> str:
     """All metrics. A name that ends in ``_total`` is a counter since the start of the process."""
     health, status, stats, header = sample.health, sample.status, sample.stats, sample.header
     lines: list[str] = []
-
-    def add(name: str, about: str, values: float | Mapping[str, float], prefix: str = "p2pledger_") -> None:
-        name = prefix + name
-        lines.extend((f"# HELP {name} {about}", f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}"))
-        rows = values if isinstance(values, Mapping) else {"": values}
-        lines.extend(f"{name}{labels} {value}" for labels, value in rows.items())
-
+    add = partial(_add, lines)
     who = _labels(name=status.name, network=header.network_id.hex(), engine=status.engine)
     add("node_info", "Name, network and engine of the node.", {who: 1})
-    add("healthy", "1 while the node is voting or following.", int(health.is_healthy))
+    add("healthy", _HEALTHY_HELP, int(health.is_healthy))
+    add("safety_stop", _STOP_HELP, 0)
     add("state", "1 for the state that it is in.", {_labels(state=one): int(one == health.state) for one in STATES})
     add("final_height", "Height of its newest final block.", health.height)
     add("network_height", "Final height that the other validators claim.", health.network_height)
@@ -69,7 +87,26 @@ def exposition(sample: Sample) -> str:
     add("epoch", "Present epoch.", health.epoch)
     add("rules_version", "Rules version of its newest final block.", header.protocol_version)
     add("validators", "Validators of this epoch.", health.validators)
-    add("validators_unheard", "Other validators with which it has no session.", len(health.unheard))
+    add("validators_unheard", "Other validators that are not connected, or silent.", len(health.unheard))
+    add("validator_unheard", "1 for each of them.", {_labels(validator=name): 1 for name in health.unheard})
+    turns = {
+        _labels(validator=line.name, key=line.key.hex()[:16], outcome=outcome): getattr(line, outcome)
+        for line in sample.attendance
+        for outcome in OUTCOMES
+    }
+    add("proposals_total", "Turns of each validator by outcome, as this node saw them.", turns)
+    if sample.scrubbed is not None:
+        scrubbed, kinds = sample.scrubbed, [damage.kind for damage in sample.scrubbed.findings]
+        damaged = {_labels(kind=kind): kinds.count(kind) for kind in ("block", "snapshot")}
+        add("damaged", "Damaged blocks and snapshots on its disk; 64 at most.", damaged)
+        first = min((damage.height for damage in scrubbed.findings), default=0)
+        add("first_damaged_height", "Lowest height among them, or 0.", first)
+        add("scrub_height", "Next block of the check for damage; 0 between passes.", scrubbed.next_height)
+        add("scrub_timestamp_seconds", "End of the last full check for damage, or 0.", scrubbed.passed_s)
+    if sample.index_height is not None:
+        add("index_height", "Height of its index; 0 if that cannot be read.", sample.index_height)
+    if sample.export_height is not None:
+        add("export_height", "Height of the slowest export that holds its blocks.", sample.export_height)
     sessions = {_labels(kind="node"): status.validators_connected, _labels(kind="client"): status.clients_connected}
     add("sessions", "Open sessions.", sessions)
     add("mempool_bytes", "Transactions that are in no batch yet.", status.mempool_bytes)
@@ -112,6 +149,34 @@ def _labels(**labels: str) -> str:
 
 async def serve_metrics(address: str, sample: Callable[[], Sample], *, task_status: trio.TaskStatus[None]) -> None:
     """Answers until it is cancelled, one request a connection. InvalidInput ``cannot_listen``."""
+
+    def health() -> dict[str, object]:
+        told = sample().health
+        return {"ok": told.is_healthy, **asdict(told)}
+
+    await _serve(address, lambda: exposition(sample()), health, task_status=task_status)
+
+
+async def report_stop(config: ServerConfig) -> None:
+    """Answer at the address of a node's metrics for as long as a safety stop keeps that node from starting."""
+    lines: list[str] = []
+    _add(lines, "healthy", _HEALTHY_HELP, 0)
+    _add(lines, "safety_stop", _STOP_HELP, 1)
+    health = {"ok": False, "state": "stopped", "sentence": stop_in_force(config.directory)}
+    async with trio.open_nursery() as nursery:
+        await nursery.start(_serve, config.metrics, lambda: "\n".join(lines) + "\n", lambda: health)
+        while stop_in_force(config.directory):  # noqa: ASYNC110
+            await trio.sleep(_CLEARED_S)
+        nursery.cancel_scope.cancel()
+
+
+async def _serve(
+    address: str,
+    metrics: Callable[[], str],
+    health: Callable[[], Mapping[str, object]],
+    *,
+    task_status: trio.TaskStatus[None],
+) -> None:
     host, port = host_and_port(address)
     try:
         listeners = await trio.open_tcp_listeners(port, host=host)
@@ -122,7 +187,7 @@ async def serve_metrics(address: str, sample: Callable[[], Sample], *, task_stat
 
     async def answer(stream: trio.SocketStream) -> None:
         with stream.socket, trio.move_on_after(_PATIENCE_S), suppress(trio.BrokenResourceError, h11.ProtocolError):
-            await _answer(stream, sample)
+            await _answer(stream, metrics, health)
         places.release()
 
     async def accept(listener: trio.SocketListener) -> None:
@@ -141,7 +206,9 @@ async def serve_metrics(address: str, sample: Callable[[], Sample], *, task_stat
         task_status.started()
 
 
-async def _answer(stream: trio.SocketStream, sample: Callable[[], Sample]) -> None:
+async def _answer(
+    stream: trio.SocketStream, metrics: Callable[[], str], health: Callable[[], Mapping[str, object]]
+) -> None:
     connection = h11.Connection(h11.SERVER, max_incomplete_event_size=_MOST_REQUEST_BYTES)
     while (request := connection.next_event()) is h11.NEED_DATA:
         connection.receive_data(await stream.receive_some(_MOST_REQUEST_BYTES))
@@ -152,11 +219,11 @@ async def _answer(stream: trio.SocketStream, sample: Callable[[], Sample]) -> No
     if request.method not in (b"GET", b"HEAD"):
         code = 405
     elif path == b"/metrics":
-        code, kind, text = 200, "text/plain; version=0.0.4; charset=utf-8", exposition(sample())
+        code, kind, text = 200, "text/plain; version=0.0.4; charset=utf-8", metrics()
     elif path == b"/health":
-        health = sample().health
-        code, kind = 200 if health.is_healthy else 503, "application/json"
-        text = json.dumps({"schema": "p2pledger.health/1", "ok": health.is_healthy, **asdict(health)}) + "\n"
+        told = health()
+        code, kind = 200 if told["ok"] else 503, "application/json"
+        text = json.dumps({"schema": "p2pledger.health/1", **told}) + "\n"
     body = text.encode()
     headers = {"content-type": kind, "content-length": str(len(body)), "connection": "close", "allow": "GET, HEAD"}
     head = connection.send(h11.Response(status_code=code, headers=list(headers.items())))

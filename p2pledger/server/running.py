@@ -9,7 +9,7 @@ from typing import Protocol
 import trio
 
 from p2pledger import core
-from p2pledger.network.effects import Effect, Event, Identity
+from p2pledger.network.effects import Effect, Event, Identity, ProbeWanted
 from p2pledger.network.topology import Trouble
 from p2pledger.network.transport import Address, Counters, Sessions
 from p2pledger.node.archive import Archive, Recovery
@@ -133,6 +133,14 @@ class RunningServer:
     def skip_time(self, start_ms: int, end_ms: int) -> None:
         """Announce a jump of the clock, so that the tasks of this period run at their due times."""
         self._peer.skip_time(start_ms, end_ms)
+
+    async def probe(self) -> None:
+        """Ask the peers once whether this node is current."""
+        await self._driver.deliver([ProbeWanted()])
+
+    def now_ms(self) -> int:
+        """The time of the node's clock."""
+        return self._clock.now_ms()
 
     async def wait_ready(self) -> int:
         """The final height at which it is connected to a quorum and has caught up with it."""

@@ -17,6 +17,7 @@ STOP_FILE: Final = "safety_stop"
 _LASTING_CODES: Final = frozenset({"finality_violated", "foreign_state_root"})
 """Other stops recur at each start for as long as their cause lasts."""
 _MAX_BYTES: Final = 4_096
+STOP_HINT: Final = "Find the cause (docs/operating/forks.md), then run: p2pledger node clear-stop"
 
 
 def record_stop(directory: Path, code: str, sentence: str) -> None:
@@ -40,6 +41,11 @@ def recorded_stop(directory: Path) -> str | None:
         return f"{STOP_FILE} cannot be read: {error.strerror}"
 
 
+def stop_in_force(directory: Path) -> str | None:
+    """Return the reason for a stop that would prevent the next start."""
+    return recorded_stop(directory) if (directory / CHAIN_FILE).exists() else None
+
+
 def clear_stop(directory: Path) -> None:
     remove_durably(directory / STOP_FILE)
 
@@ -52,7 +58,6 @@ def require_no_stop(directory: Path) -> None:
     if (reason := recorded_stop(directory)) is None:
         return
     if (directory / CHAIN_FILE).exists():
-        hint = "Find the cause (docs/operating/forks.md), then run: p2pledger node clear-stop"
         what = "this node stopped for safety, and waits for its operator"
-        raise BadConfiguration(what, where=str(directory), why=reason, hint=hint, code="safety_stop")
+        raise BadConfiguration(what, where=str(directory), why=reason, hint=STOP_HINT, code="safety_stop")
     clear_stop(directory)

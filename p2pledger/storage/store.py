@@ -30,6 +30,7 @@ import shutil
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from copy import copy as shallow_copy
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import TracebackType
@@ -471,6 +472,19 @@ class Store:
     def final_height(self) -> int:
         """Of the newest final block that is in ``chain.db``; 0 if there is none."""
         return int(self._reader.rows("SELECT coalesce(max(height), 0) FROM finals")[0][0])
+
+    def keeps(self, height: int) -> bool:
+        """Whether the block of a height should be there. Waits for a slice of pruning that has already deleted it."""
+        with self._reader.lock:
+            return self.first_height <= height <= self.final_height
+
+    @contextmanager
+    def reading(self) -> Iterator[Store]:
+        """This store with a connection of its own, for long reads that others must not wait for. Only read from it."""
+        with closing(Connection(self.directory, CHAIN, read_only=True)) as connection:
+            other = shallow_copy(self)
+            other._reader = connection
+            yield other
 
     @contextmanager
     def _one_moment(self) -> Iterator[Connection]:

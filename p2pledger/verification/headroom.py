@@ -36,7 +36,7 @@ def headroom_checks(directory: Path | None) -> list[dict[str, Any]]:
 
     The nodes of one directory share a machine, so their use and their growth add up.
     """
-    nodes = [] if directory is None else _node_folders(directory)
+    nodes = [] if directory is None else node_folders(directory)
     free_bytes, limit_bytes = memory()
     state_bytes = disk_bytes = snapshot_bytes = 0
     memory_per_day: list[float] = []
@@ -68,7 +68,7 @@ def headroom_checks(directory: Path | None) -> list[dict[str, Any]]:
     return checks
 
 
-def _node_folders(directory: Path) -> list[Path]:
+def node_folders(directory: Path) -> list[Path]:
     """Of a node, an institution or a cluster."""
     patterns = (CONFIG_FILE, f"node/{CONFIG_FILE}", f"nodes/*/{CONFIG_FILE}")
     return sorted(path.parent for pattern in patterns for path in directory.glob(pattern))

@@ -191,13 +191,24 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
         return JSONResponse({**description, "servers": [{"url": request.scope["root_path"].removesuffix(API) or "/"}]})
 
     async def stream(request: Request) -> Response:
-        return await live.stream(request, token_of(request))
+        client = reach.client_of(request.headers, request.client.host if request.client else "")
+        return await live.stream(request, token_of(request), client)
+
+    async def health(request: Request) -> Response:
+        """It needs no token, so it names no validator and no block."""
+        is_healthy, state = await desk.health()
+        told = {"schema": "p2pledger.web.health/1", "ok": is_healthy, "state": state}
+        return JSONResponse(told, 200 if is_healthy else 503, {"Cache-Control": "no-store"})
 
     async def problem(request: Request, error: Exception) -> Response:
         return response_to(error)
 
     routes: list[BaseRoute] = [Route(one.path, answering(one), methods=[one.method]) for one in RESOURCES]
     routes += [Route("/openapi.json", openapi), Route("/live", stream)]
-    routes = [Mount(API, Router(routes, redirect_slashes=False)), Mount("/", StaticFiles(directory=STATIC, html=True))]
+    routes = [
+        Mount(API, Router(routes, redirect_slashes=False)),
+        Route("/health", health),
+        Mount("/", StaticFiles(directory=STATIC, html=True)),
+    ]
     handlers: dict[Any, Any] = {P2PLedgerError: problem, HTTPException: problem, Exception: problem}
     return Guard(Starlette(routes=routes, exception_handlers=handlers), reach)

@@ -7,6 +7,7 @@ down, the session keeps reconnecting, and requests that read only the node's fil
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,6 +17,8 @@ from p2pledger.api.client import CannotConnect, Client, NodeRefused, Place
 from p2pledger.api.drafts import Draft
 from p2pledger.api.ledger import Ledger
 from p2pledger.cluster.directory import ClusterState
+from p2pledger.cluster.node_health import NO_ANSWER
+from p2pledger.cluster.node_selection import health_of
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.server.config import load_config, load_genesis, load_keypair
 from p2pledger.web.validator_proofs import Turns
@@ -25,6 +28,7 @@ __all__ = ["Desk"]
 _PATIENCE_S: Final = 5.0
 """For which a request waits for a node that is away."""
 _PAUSE_S: Final = 1.0
+_HEALTH_S: Final = 1.0
 
 
 class Desk:
@@ -38,6 +42,8 @@ class Desk:
         self._client: Client | None = None
         self._ledger: Ledger | None = None
         self._found = trio.Event()
+        self._asking_health = trio.Lock()
+        self._health, self._health_s = (False, NO_ANSWER), float("-inf")
         self.long_work = trio.CapacityLimiter(2)
         """Held by whoever asks the node many questions for one answer."""
         self.turns = Turns()
@@ -83,6 +89,18 @@ class Desk:
         if self._client is None:
             raise self._trouble
         raise CannotConnect("the node does not answer", why=self._client.unreachable, hint="Try again in a second")
+
+    async def health(self) -> tuple[bool, str]:
+        """Return whether the node is healthy, and its state. All who ask within a second share one query."""
+        asked_s = trio.current_time()
+        async with self._asking_health:
+            if self._health_s < asked_s - _HEALTH_S:
+                self._health = False, NO_ANSWER
+                with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
+                    health = await health_of(await self.client())
+                    self._health = health.is_healthy, health.state
+                self._health_s = trio.current_time()
+            return self._health
 
     async def drafted(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Draft:
         """A draft of operations as people write them."""

@@ -4,17 +4,20 @@ import json
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from http.client import HTTPConnection, HTTPResponse
+from contextlib import ExitStack, contextmanager, suppress
+from http.client import HTTPConnection, HTTPResponse, IncompleteRead
 from itertools import pairwise
 from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
+from starlette.datastructures import Headers
 
 from p2pledger.sync import Cluster
 from p2pledger.web import live
-from tests.web.conftest import CND, CNY, Web
+from p2pledger.web.guard import Reach
+from p2pledger.web.launcher import folder_of
+from tests.web.conftest import CND, CNY, Web, served
 
 pytestmark = pytest.mark.slow
 
@@ -127,3 +130,37 @@ def test_there_are_only_so_many_streams(web: Web, monkeypatch: pytest.MonkeyPatc
         next(events)
         monkeypatch.setattr(live, "MOST_STREAMS", 1)
         assert web.get("live", status=503)["code"] == "busy"
+
+
+def test_one_client_cannot_keep_the_streams_from_others(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(live, "MOST_STREAMS", 4)
+    with served(folder_of(cluster.directory), reach=Reach.of((), "", ["127.0.0.1"])) as web, ExitStack() as stack:
+
+        def opened(client: str) -> Iterator[dict[str, Any]]:
+            return stack.enter_context(reading(web, "", X_Forwarded_For=client))
+
+        greedy = [opened(f"192.0.2.{invented}, 198.51.100.1") for invented in range(4)]
+        assert web.get("live", status=503, X_Forwarded_For="198.51.100.1")["code"] == "busy"
+        others = [opened("198.51.100.2"), opened("198.51.100.2")]
+        for client in "198.51.100.1", "198.51.100.2":
+            assert web.get("live", status=503, X_Forwarded_For=client)["code"] == "busy"
+        for displaced in greedy[2:]:
+            with suppress(IncompleteRead):
+                list(displaced)  # It ends.
+        trade(cluster)
+        assert [next(events)["event"] for events in greedy[:2] + others] == ["block"] * 4
+
+
+@pytest.mark.parametrize(
+    ("peer", "forwarded", "client"),
+    [
+        ("192.0.2.1", "198.51.100.1", "192.0.2.1"),
+        ("10.0.0.1", "192.0.2.9, 198.51.100.1, 10.0.0.2", "198.51.100.1"),
+        ("10.0.0.1", "192.0.2.9, nonsense", "10.0.0.1"),
+        ("10.0.0.1", "", "10.0.0.1"),
+        ("10.0.0.1", "2001:db8::7", "2001:db8::/64"),
+    ],
+)
+def test_only_trusted_proxies_name_the_client(peer: str, forwarded: str, client: str) -> None:
+    reach = Reach.of((), "", ["10.0.0.1", "10.0.0.2"])
+    assert reach.client_of(Headers({"x-forwarded-for": forwarded}), peer) == client

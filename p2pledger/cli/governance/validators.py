@@ -88,6 +88,48 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
 
 @app.command()
 @command
+def attendance(
+    directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False
+) -> None:
+    """Show how many proposals each validator made, missed or withheld, as one node saw it since its start.
+
+    A turn is excused if that node has no reason to blame its validator. Ask several nodes before a vote
+    (docs/operating/monitoring.md).
+
+    \b
+    Example: p2pledger validators attendance --node CCDC
+    """
+    import time
+    from dataclasses import asdict
+
+    import trio
+
+    from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.codec import Fields
+    from p2pledger.server.attendance import Attendance
+
+    async def ask() -> tuple[str, Fields]:
+        async with Remote(directory).connect(node=node) as client:
+            return client.node.name, Fields(await client.query("attendance"), what="attendance", count=3)
+
+    asked, answer = trio.run(ask)
+    since_ms, checks_proposals = answer.integer("since_ms"), bool(answer.integer("checks_proposals"))
+    lines = [Attendance.decode(values) for values in answer.array("lines", most=4_096)]
+    if as_json:
+        about = {"node": asked, "since_ms": since_ms, "checks_proposals": checks_proposals}
+        validators = [{**asdict(line), "key": line.key.hex()} for line in lines]
+        emit("p2pledger.validators.attendance/1", {**about, "validators": validators})
+        return
+    titles = ("name", "proposed", "missed", "withheld", "excused", "key")
+    rows = [(line.name, line.proposed, line.missed, line.withheld, line.excused, line.key.hex()[:16]) for line in lines]
+    print(table(titles, rows, right=titles[1:5]))
+    say(f"as {asked} saw it since {time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime(min(since_ms // 1_000, 2**37)))}")
+    if not checks_proposals:
+        say(f"{asked} does not vote, so it excuses every turn without a block; ask a validator with --node")
+
+
+@app.command()
+@command
 def propose(
     file: FileArgument,
     add: Annotated[

@@ -282,7 +282,13 @@ def _warn_of_dev_keys(seed: int) -> None:
     say(f"DEV KEYS from seed {seed}: anybody can compute them. Never use this network for anything of value.")
 
 
-def _show(state: ClusterState, directory: Path, as_json: bool, heights: dict[str, tuple[int, int]]) -> None:
+def _show(
+    state: ClusterState,
+    directory: Path,
+    as_json: bool,
+    heights: dict[str, tuple[int, int]],
+    health: dict[str, tuple[str, str]] | None = None,
+) -> None:
     from p2pledger.cluster.consortium import load_genesis
     from p2pledger.cluster.directory import usage_of
     from p2pledger.web.launcher import address_in
@@ -298,6 +304,7 @@ def _show(state: ClusterState, directory: Path, as_json: bool, heights: dict[str
                 "name": node.name,
                 "state": shown,
                 "votes": node.votes if alive else None,
+                "health": health[node.name][0] if health and node.name in health else None,
                 "pid": node.process.pid if alive and node.process is not None else None,
                 "port": node.port if alive else None,
                 "height": final,
@@ -312,7 +319,7 @@ def _show(state: ClusterState, directory: Path, as_json: bool, heights: dict[str
     running = state.supervisor.is_alive
     explorer = address_in(directory) if running else ""
     genesis = load_genesis(directory)
-    _warn(state, genesis)
+    _warn(state, genesis, health or {})
     for row in rows if not running else ():
         if row["failure"]:
             say(f"{row['name']} {row['state']}: {row['failure']}")
@@ -334,9 +341,20 @@ def _show(state: ClusterState, directory: Path, as_json: bool, heights: dict[str
             },
         )
         return
-    titles = ("name", "state", "votes", "pid", "port", "height", "head", "cpu_s", "rss_mib")
+    titles = (
+        "name",
+        "state",
+        "votes",
+        "pid",
+        "port",
+        "height",
+        "head",
+        "cpu_s",
+        "rss_mib",
+        *(("health",) if health else ()),
+    )
     cells = [[_word(row[title]) for title in titles] for row in rows]
-    print(table(titles, cells, right=titles[3:]))
+    print(table(titles, cells, right=titles[3:9]))
     who = f"run by process {state.supervisor.pid}" if running else "nobody runs it"
     say(f"network {state.network}, {genesis.profile}, engine {genesis.engine}, in {directory}, {who}")
     if explorer:
@@ -369,9 +387,11 @@ def _word(value: object) -> object:
     return "-" if value is None else value if not isinstance(value, bool) else "yes" if value else "NO"
 
 
-def _warn(state: ClusterState, genesis: Genesis) -> None:
-    """Which nodes failed and which do not vote, as long as somebody runs the cluster."""
+def _warn(state: ClusterState, genesis: Genesis, health: dict[str, tuple[str, str]]) -> None:
+    """Which nodes failed, which are unhealthy and which do not vote, as long as somebody runs the cluster."""
     from p2pledger.cluster.development import needed_weight
+    from p2pledger.cluster.node_health import NO_ANSWER
+    from p2pledger.server.health import HEALTHY
 
     if not state.supervisor.is_alive:
         return
@@ -384,7 +404,10 @@ def _warn(state: ClusterState, genesis: Genesis) -> None:
                 f"warning: {node.name} does not vote: its vote log (votes.db) was lost, so it may have voted before "
                 "and cannot know what. It only observes until the validators give it a new key"
             )
-    voting = sum(node.is_alive and node.votes is True for node in state.nodes)
+        elif node.name in health and health[node.name][0] not in HEALTHY:
+            say(f"warning: {node.name} is not healthy: {health[node.name][1]}")
+    hung = {name for name, (told, _) in health.items() if told == NO_ANSWER}
+    voting = sum(node.is_alive and node.votes is True and node.name not in hung for node in state.nodes)
     validators = len(state.nodes)
     if voting < validators and any(node.state == "running" for node in state.nodes):
         enough = voting >= needed_weight(genesis)
@@ -397,11 +420,12 @@ def _warn(state: ClusterState, genesis: Genesis) -> None:
 @app.command()
 @command
 def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """Show the nodes: state, whether they vote, process, port, height, use of the machine."""
+    """Show the nodes: state, whether they vote, process, port, height, use of the machine, health."""
     import trio
 
     from p2pledger.cluster.consortium import load_genesis
     from p2pledger.cluster.directory import ClusterState, refuse_institution
+    from p2pledger.cluster.node_health import states_of
     from p2pledger.cluster.remote import heights_of
     from p2pledger.primitives.errors import InvalidInput
 
@@ -411,7 +435,7 @@ def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = Fal
     if state is None:
         raise InvalidInput("this cluster was never started", where=str(directory), code="not_running")
     heights = trio.run(heights_of, directory, state) if state.supervisor.is_alive else {}
-    _show(state, directory, as_json, heights)
+    _show(state, directory, as_json, heights, trio.run(states_of, directory))
     for node in state.leftovers:
         assert node.process is not None
         say(f"left behind by an earlier run: {node.name}, process {node.process.pid}; end it with cluster down")

@@ -27,12 +27,14 @@ def doctor(
     For a cluster, an institution or a manifest it also warns of each region whose loss would stop the network.
     For a network on an older rules version it lists the missing corrections, and says how to upgrade.
     It warns when memory or disk would run out within 30 days, and when finished records never leave the state.
+    It fails for a safety stop, for damaged blocks, and for a running node that hangs, stalls or hears no quorum.
     """
     import os
 
     from p2pledger.server.config import GENESIS_FILE
     from p2pledger.verification.headroom import headroom_checks
     from p2pledger.verification.machine import check_machine
+    from p2pledger.verification.node_checks import node_checks
     from p2pledger.verification.region_loss import region_check
     from p2pledger.verification.rules_advice import retention_check, rules_check
 
@@ -40,7 +42,7 @@ def doctor(
     if directory is None and network is None:
         usual = Path(os.environ.get("P2PLEDGER_DIRECTORY") or DEFAULT_DIRECTORY)
         directory = Path() if Path(GENESIS_FILE).is_file() else usual
-    checks += headroom_checks(directory)
+    checks += headroom_checks(directory) + node_checks(directory)
     if rules := rules_check(directory):
         checks.append(rules)
     if retention := retention_check(directory):

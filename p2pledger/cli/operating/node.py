@@ -360,6 +360,30 @@ def clear_stop(
         say(f"{name} may start again; it had stopped with {reason}")
 
 
+@app.command("report-stop")
+@command
+def report_stop(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
+    """Serve /health and /metrics for a node that stopped for safety, until the stop is cleared.
+
+    It ends at once if there is no such stop, or if the node has no address for metrics.
+    """
+    import trio
+
+    from p2pledger.cluster.institution import Institution
+    from p2pledger.server import metrics
+    from p2pledger.server.config import load_config
+    from p2pledger.server.safety_stop import stop_in_force
+
+    config = load_config(Institution.load(directory).folder)
+    if not stop_in_force(config.directory):
+        say("this node has no safety stop")
+    elif not config.metrics:
+        say("this node has a safety stop, and no setting metrics")
+    else:
+        say(f"reporting the safety stop at {config.metrics}")
+        trio.run(metrics.report_stop, config)
+
+
 def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: object) -> None:
     from p2pledger.cluster.admitting import write_admission
 

@@ -3,6 +3,7 @@
 import { address, at, go, here, place } from "./address.js";
 import { get, token } from "./api.js";
 import { h, show } from "./dom.js";
+import { healthBanner, watchHealth } from "./health.js";
 import { signOut, signer } from "./keys.js";
 import { failure, heading, signInForm } from "./parts.js";
 import { language, languages, loadWords, number, t, time, timeZone } from "./words.js";
@@ -90,6 +91,7 @@ function drawFrame(status) {
       h("div", { class: "switches" }, momentSwitch(), languageSwitch(), themeSwitch(), readerSwitch(status))),
     h("nav", { class: "pages", "aria-label": t("menu") },
       MENU.map((name) => h("a", { href: address(name), "aria-current": name === current && "page" }, t(`menu.${name}`)))),
+    healthBanner(),
     at() && h("div", { class: "past", role: "status" },
       h("p", {}, status && [t("past.shown", { height: number(status.at.height) }), " (", time(status.at.time), ") "], h("a", { href: here({ at: null }) }, t("past.leave")))));
   show(footer, h("span", {}, t("footer.times", { zone: timeZone() })), h("a", { href: "api/v1/openapi.json" }, t("footer.api")));
@@ -176,4 +178,5 @@ addEventListener("popstate", () => navigate());
 
 await loadWords(place().parameters.get("lang"));
 document.body.append(skip, frame, main, footer);
+watchHealth();
 await navigate({ isFirst: true });

@@ -1,0 +1,54 @@
+"""Asks the running nodes of a cluster or an institution for their health."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.api.client import CannotConnect, RequestFailed
+from p2pledger.cluster.directory import ClusterState, is_institution
+from p2pledger.cluster.institution import Institution
+from p2pledger.cluster.node_selection import health_of
+from p2pledger.cluster.remote import Remote
+from p2pledger.cluster.status import status_of
+from p2pledger.primitives.errors import P2PLedgerError
+
+NO_ANSWER: Final = "no_answer"
+_PATIENCE_S: Final = 5.0
+
+
+async def states_of(directory: Path) -> dict[str, tuple[str, str]]:
+    """Return the state and its sentence by name, for each node that runs. One that hangs has ``NO_ANSWER``."""
+    states: dict[str, tuple[str, str]] = {}
+    silent = NO_ANSWER, f"it runs, and did not answer within {_PATIENCE_S:.0f} s"
+
+    async def ask(remote: Remote, name: str) -> None:
+        states[name] = silent
+        with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
+            async with remote.connect(node=name) as client:
+                try:
+                    health = await health_of(client)
+                    states[name] = health.state, health.sentence
+                except RequestFailed:  # a node of an earlier version
+                    del states[name]
+
+    if is_institution(directory):
+        institution = Institution.load(directory)
+        if institution.card.has_node:
+            states[institution.card.name] = silent
+            try:
+                with trio.move_on_after(_PATIENCE_S):
+                    health, _ = await status_of(institution, compare=False)
+                    states[institution.card.name] = health.state, health.sentence
+            except CannotConnect:
+                return {}
+    elif (state := ClusterState.load(directory)) is not None and state.supervisor.is_alive:
+        remote = Remote(directory)
+        async with trio.open_nursery() as nursery:
+            for node in state.nodes:
+                if node.is_alive and node.port:
+                    nursery.start_soon(ask, remote, node.name)
+    return dict(sorted(states.items()))
