@@ -22,7 +22,7 @@ _OPEN_DAYS: Final = 3
 """The longest life of a trade, repo or coupon of the benchmark, in business days after its first."""
 
 # Lower bounds for one trade, in bytes.
-_STATE_BYTES: Final = 2_300
+_STATE_BYTES: Final = 1_900
 _STORE_BYTES: Final = 600
 _INDEX_BYTES: Final = 5_000
 
