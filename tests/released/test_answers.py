@@ -51,9 +51,8 @@ RUNNING = [
     f"tx transfer broker-1 broker-2 {SHARE} 999999999 --simulate",
     "validators show",
     "venue report VENUE-A",
-    "verify",
 ]
-"""What is asked while the nodes run."""
+"""What is asked while the nodes run. The releases refused ``verify`` there, which now works."""
 RESTING = [
     "certificate --height 9 --out block.certificate",
     "verify --certificate block.certificate",
