@@ -28,6 +28,7 @@ from p2pledger.api.client import Client, ConnectionLost, Outcome, TimedOut
 from p2pledger.api.drafts import Draft
 from p2pledger.api.events import Events
 from p2pledger.api.market import Market
+from p2pledger.api.names import named_nodes
 from p2pledger.api.posted import PostedDraft, PostedDrafts
 from p2pledger.api.references import INSTRUCTION, instruction_meant, record_named
 from p2pledger.api.signing import keys_for
@@ -308,10 +309,10 @@ class Ledger:
         raise TimedOut(f"no node answered within {timeout_s:g} s", why=self.client.why_late, hint=hint)
 
     async def names(self, *, fresh: bool = False) -> Names:
-        """The accounts that have names, and the decimals of all assets; they are asked for once."""
+        """The names of parties and nodes, and the decimals of all assets; they are asked for once."""
         if self._names is None or fresh or self._names_since != self.client.times_restored:
             self._names_since = self.client.times_restored
-            self._names = Names(await named_accounts(self.client), await all_decimals(self.client))
+            self._names = await all_names(self.client)
         return self._names
 
 
@@ -367,6 +368,13 @@ def _plain(name: str, value: Any) -> Any:
         case Sequence():
             return [_plain(name, inner) for inner in value]
     raise InvalidInput(f"field {name} is {value!r}", hint="Write a text, a whole number or a Decimal", code="bad_field")
+
+
+async def all_names(client: Client) -> Names:
+    """Return the resolver for all parties, nodes and assets. Founders keep the names that the genesis gives them."""
+    founders = {member.name: member.account for member in client.genesis.members}
+    accounts = {**await named_accounts(client), **founders}
+    return Names(accounts, await all_decimals(client), nodes=await named_nodes(client))
 
 
 async def named_accounts(client: Client) -> dict[str, bytes]:

@@ -2,23 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from p2pledger.cluster.cards import toml_lines
+from p2pledger.cluster.cards import Card, toml_lines
 from p2pledger.cluster.consortium import load_genesis
+from p2pledger.cluster.development import STAKED
 from p2pledger.cluster.institution import Institution
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.market.changes import OpenRegister
+from p2pledger.primitives.text.typed_text import Say, silent
 from p2pledger.storage.files import write_durably
 
 __all__ = ["write_admission"]
 
 _FILE: Final = "admission.toml"
+_REGISTERS_FILE: Final = "registers.toml"
 
 
-def write_admission(institution: Institution, *, is_new_key: bool = False) -> Path | None:
+def write_admission(institution: Institution, *, is_new_key: bool = False, say: Say = silent) -> Path | None:
     """The file for ``p2pledger proposal make``; None where the genesis admits it already, or admits anybody.
 
-    ``is_new_key``: it was admitted, and only its node key has changed.
+    ``is_new_key``: it was admitted, and only its node key has changed. ``say`` gets a sentence for each part of the
+    card that the file does not ask for as it stands.
     """
     card, genesis = institution.card, load_genesis(institution.directory)
     is_public = genesis.profile == "public"
@@ -26,11 +33,27 @@ def write_admission(institution: Institution, *, is_new_key: bool = False) -> Pa
     has_seat = genesis.validator_set.signer_of(bytes.fromhex(card.node_key)) is not None
     needs_seat = card.is_validator and genesis.engine == "simplex" and not has_seat
     is_member = is_new_key or any(member.name == card.name for member in genesis.members)
-    if card.is_member and not is_member and (not is_public or card.roles or needs_seat):
-        changes.append({"do": "admit_member", "name": card.name, "key": card.member_key, "roles": card.roles})
+    registers = [] if is_new_key or not card.is_member else _new_registers(card, genesis)
+    is_admitted_now = card.is_member and not is_member and bool(not is_public or card.roles or needs_seat or registers)
+    if is_admitted_now:
+        roles = card.roles or ("investor",)
+        if not card.roles:
+            say(f"a vote admits no member without a role, so {card.name} asks for the role investor")
+        changes.append({"do": "admit_member", "name": card.name, "key": card.member_key, "roles": roles})
+    if OpenRegister.rules_version <= genesis.rules:
+        changes += registers
+    elif registers:  # Older rules would refuse the whole admission.
+        path = _write(institution.directory / _REGISTERS_FILE, f"Registers for {card.name}", registers, say)
+        say(f"a register needs rules version {OpenRegister.rules_version}: once that is in force, propose {path}")
+    produces_by_stake = card.is_validator and not has_seat and genesis.engine in STAKED
+    if card.weight != 1 and not (has_seat or needs_seat or is_new_key):
+        say(f"warning: the weight of {card.name} has no effect, since it gets no seat")
+    if produces_by_stake and not is_new_key:
+        say(f"under {genesis.engine} it gets no seat and no vote; it makes blocks once 'p2pledger stake add' backs it")
     if needs_seat:
         changes.append({"do": "seat_validator", "name": card.name, "key": card.node_key, "weight": card.weight})
-    elif card.has_node and not has_seat and not is_public:
+    elif card.has_node and not has_seat and (not is_public or (is_admitted_now and card.is_validator)):
+        # A public network needs no admission, but this gives the node its name.
         if is_new_key and not card.is_validator:
             changes.append({"do": "drop_reader", "name": card.name})
         changes.append({"do": "admit_reader", "name": card.name, "key": card.node_key})
@@ -42,8 +65,20 @@ def write_admission(institution: Institution, *, is_new_key: bool = False) -> Pa
         if is_new_key or (needs_seat and has_namesake)
         else f"Admit {card.name} as a {card.kind}"
     )
+    return _write(institution.directory / _FILE, title, changes, say, replaces=is_new_key)
+
+
+def _new_registers(card: Card, genesis: Genesis) -> list[dict[str, object]]:
+    founded = {register.code for register in genesis.registers}
+    return [
+        {"do": "open_register", "register": code, "keeper": card.name} for code in card.registers if code not in founded
+    ]
+
+
+def _write(path: Path, title: str, changes: Sequence[dict[str, object]], say: Say, *, replaces: bool = False) -> Path:
     text = toml_lines({"title": title}) + "".join(f"\n[[change]]\n{toml_lines(change)}" for change in changes)
-    path = institution.directory / _FILE
-    if is_new_key or not path.exists():  # Who joins again for newer addresses keeps the file that it has.
+    if replaces or not path.exists():  # Who joins again for newer addresses keeps the file that it has.
         write_durably(path, text.encode())
+    elif path.read_bytes() != text.encode():
+        say(f"{path} is kept, although the card asks for something else; to renew it, delete it and join again")
     return path

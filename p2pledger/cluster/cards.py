@@ -33,7 +33,7 @@ _MOST_FILE_BYTES: Final = 48 * 2**20
 
 @dataclass(frozen=True, slots=True)
 class Card:
-    """Keys are public keys in hexadecimal. ``registers``: the codes of those that a founder keeps."""
+    """Keys are public keys in hexadecimal. ``registers``: the codes of those that it keeps."""
 
     name: str = ""
     kind: str = "validator"
@@ -100,6 +100,14 @@ class Card:
         except InvalidInput as error:
             raise BadConfiguration(f"{name}: {error.what}", why=error.why) from None
         return self
+
+    def unused(self) -> list[str]:
+        """Return a sentence for each field that has no effect for its kind."""
+        fields_given = {
+            "weight": self.weight != 1 and not self.is_validator,
+            "address": self.address and not self.has_node,
+        }
+        return [f"the {name} of {self.name} has no effect for a {self.kind}" for name, on in fields_given.items() if on]
 
     def toml(self) -> str:
         told = {name: value for name, value in asdict(self).items() if value}

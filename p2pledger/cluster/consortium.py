@@ -35,6 +35,7 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, as_known, suggestion
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.server.config import GENESIS_FILE, ServerConfig, load_keypair, write_node_directory
 from p2pledger.storage.files import write_durably
@@ -89,7 +90,7 @@ class Consortium:
     member_keys: Mapping[str, Keypair] = field(repr=False)
     seed: int | None = None
     parties: Callable[[], Mapping[str, bytes]] = field(default=dict, repr=False, compare=False)
-    """The accounts of the ledger's parties, by name. It is called only for a name that is not known here."""
+    """The accounts of the ledger's parties, by name. It is called only for a name that is not a founder's."""
 
     @classmethod
     def make(
@@ -165,24 +166,27 @@ class Consortium:
 
     def keypair(self, member: str) -> Keypair:
         """The business key of a member. InvalidInput where it is not here, or as ``account``."""
-        self.account(member)
         try:
             return self.member_keys[as_known(member, self.member_keys)]
         except KeyError:
+            self.account(member)
             hint = "Put its key file among the others, or let its owner sign a draft"
             raise InvalidInput(f"the key of {member} is not here", hint=hint, code="no_key") from None
 
     def account(self, member: str) -> bytes:
-        """The 32-byte account of a member. InvalidInput, with a suggestion, for a name that nobody has."""
-        members = list(dict.fromkeys([*self.member_keys, *self._names.values()]))
-        known = as_known(member, members)
-        if known not in members:
-            parties = self.parties()
-            if (known := as_known(member, parties)) in parties:
-                return parties[known]
-            hint = suggestion(member, list(dict.fromkeys([*members, *parties])))
-            raise InvalidInput(f"there is no member {member!r}", hint=hint, code="unknown_member")
-        return account_named(known)
+        """The 32-byte account of a member or party. InvalidInput, with a suggestion, for a name that nobody has."""
+        founders = {name: account for account, name in self._names.items()}
+        if (known := as_known(member, founders)) in founders:
+            return founders[known]
+        parties = self.parties()
+        names, known = Names(parties), as_known(member, self.member_keys)
+        has_key = known in self.member_keys
+        if has_key and names.party_name(account_named(known)):  # A member stays itself if it has been renamed.
+            return account_named(known)
+        if account := names.find_account(member) or (has_key and account_named(known)):
+            return account
+        hint = suggestion(member, list(dict.fromkeys([*self.member_keys, *founders, *parties])))
+        raise InvalidInput(f"there is no member {member!r}", hint=hint, code="unknown_member")
 
     def name_of(self, account: bytes) -> str:
         """The member's name, or the account in hexadecimal."""

@@ -20,7 +20,7 @@ from p2pledger.cluster.cards import Card, cards_in, read_small, read_toml, requi
 from p2pledger.cluster.development import STAKED, chosen
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
-from p2pledger.primitives.chain.parameters import Parameters, refuse_voted_only
+from p2pledger.primitives.chain.parameters import Parameters, refuse_voted_only, unused_under
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
@@ -220,6 +220,16 @@ class Founding:
             (self.time_ms > now_ms + _MAX_AHEAD_MS, "time_ms lies in the future, and no block is made before it"),
         )
         return [sentence for applies, sentence in checks if applies]
+
+    def unused(self) -> list[str]:
+        """Return a sentence for each setting that has no effect."""
+        given, usual = asdict(self.parameters), asdict(Parameters())
+        found = unused_under(self.engine, [name for name in given if given[name] != usual[name]])
+        if self.stake and self.engine not in STAKED:
+            found.append(f"stake only locks money under {self.engine}")
+        if given["halving_blocks"] and not given["block_reward"]:
+            found.append("halving_blocks has no effect without block_reward")
+        return found + [sentence for card in self.members for sentence in card.unused()]
 
     def differences(self, other: Founding) -> list[str]:
         """How this one differs from the other, field by field."""

@@ -81,6 +81,8 @@ class Institution:
             member_key=member.keypair.public_key.hex() if card.is_member or member_key else "",
             node_key=node.public_key.hex() if card.has_node else "",
         ).check()
+        if card.registers and not card.is_member:
+            raise InvalidInput(f"{card.name} has no role, so it is no member and keeps no register", code="usage")
         made, folder = cls(directory, card), node_directory(directory, card.name)
         config = ServerConfig(folder, card.name, *host_and_port(listen or card.address or _LISTEN), **settings)
         config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator).check()
@@ -184,11 +186,20 @@ class Institution:
         if is_first and network.founding is not None and founders & {card.member_key, card.node_key}:
             # Whoever assembled the file could have added nodes. A founder begins with those that all have signed.
             network = NetworkFile.founded(network.founding, network.signatures)
+        for register in genesis.registers:
+            if is_first and register.code in card.registers and register.depository != card.name:
+                hint = f"Choose another code in {self.directory / CARD_FILE}"
+                what = f"register {register.code} exists: the genesis gives it to {register.depository}"
+                raise InvalidInput(what, hint=hint, code="register_exists")
         if card.has_node:
             has_seat = genesis.validator_set.signer_of(bytes.fromhex(card.node_key)) is not None
             if card.is_validator and not has_seat and genesis.engine == "poa":
                 hint = "Join with a node of --kind reader"
                 raise InvalidInput("the validators of a poa network never change", hint=hint, code="wrong_engine")
+            is_closed_pow = genesis.engine == "pow" and genesis.profile != "public"
+            if card.is_validator and not has_seat and is_first and is_closed_pow:
+                what = f"only the validators of the genesis mine in a {genesis.profile} pow network"
+                raise InvalidInput(what, hint="Join with a node of --kind reader", code="wrong_engine")
             config = replace(load_config(self.folder), degree=network.degree, **settings)
             if genesis.profile == "public" and network.degree:
                 seeds = () if has_seat else tuple((one.host, one.port) for one in network.nodes)

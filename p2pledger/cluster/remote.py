@@ -6,21 +6,23 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
-from functools import cache
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
 import trio
 
 from p2pledger.api.client import CannotConnect, Client, NodeRefused, Place
-from p2pledger.api.ledger import all_decimals, named_accounts
+from p2pledger.api.ledger import all_decimals, all_names
 from p2pledger.cluster.consortium import DEPOSITORIES, Consortium, node_directory, suggestion
 from p2pledger.cluster.control import running_state
 from p2pledger.cluster.directory import ClusterState, NodeState, is_institution, trouble_of
 from p2pledger.cluster.institution import Institution
 from p2pledger.cluster.node_selection import reach
+from p2pledger.ledger.tables import Register, Table
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.names import as_known, asset_text
+from p2pledger.primitives.names import account_named, as_known, asset_text
+from p2pledger.primitives.notation.values import Names
 from p2pledger.server.config import load_config
 
 __all__ = ["Remote", "TableReader", "decimals_of", "heights_of", "issuer_of", "require_asset", "table_rows"]
@@ -37,18 +39,27 @@ class Remote:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.consortium = replace(Consortium.load(directory), parties=cache(self._parties))
+        self.consortium = replace(Consortium.load(directory), parties=lambda: self.names.accounts)
         self.institution = Institution.load(directory) if is_institution(directory) else None
         if self.institution is None:
             self.state: ClusterState = running_state(directory)
 
-    def _parties(self) -> Mapping[str, bytes]:
-        async def ask() -> Mapping[str, bytes]:
+    @cached_property
+    def names(self) -> Names:
+        """The resolver for all parties and nodes. A node is asked at its first use."""
+
+        async def ask() -> Names:
             async with self.connect() as client:
-                return await named_accounts(client)
+                return self.with_own_node(await all_names(client))
 
         with ThreadPoolExecutor(1) as thread:  # The caller may be inside a Trio run.
             return thread.submit(trio.run, ask).result()
+
+    def with_own_node(self, names: Names) -> Names:
+        """Add the institution's own node, which needs no vote in a public network, and then has no name there."""
+        if self.institution is None or not (card := self.institution.card).has_node:
+            return names
+        return replace(names, nodes={bytes.fromhex(card.node_key): card.name, **names.nodes})
 
     def payer(self, member: str) -> str:
         """Who pays. Commands default to the first member of a cluster; an institution without that key pays itself."""
@@ -57,8 +68,20 @@ class Remote:
         return member
 
     def if_here(self, member: str) -> str:
-        """The member to ask as: this one if its key is here, else nobody in particular."""
-        return member if as_known(member, self.consortium.member_keys) in self.consortium.member_keys else ""
+        """The member to ask as: this one if its key is here, else nobody in particular.
+
+        A party that a sponsor registered is no member, so outside a public network its key opens no session.
+        """
+        consortium = self.consortium
+        if (known := as_known(member, consortium.member_keys)) not in consortium.member_keys:
+            return ""
+        is_own = self.institution is not None and known == self.institution.card.name
+        is_welcome = is_own or consortium.genesis.profile == "public"
+        return member if is_welcome or consortium.account(known) == account_named(known) else ""
+
+    def key_names(self) -> dict[bytes, str]:
+        """Return the names of the keys that are here, by their accounts."""
+        return {self.consortium.account(name): name for name in self.consortium.member_keys}
 
     def _nodes(self) -> tuple[NodeState, ...]:
         """As they are at the moment. They may all be gone and come back: whoever waits for an outcome waits on."""
@@ -73,10 +96,15 @@ class Remote:
         not here, or the node is of an earlier version and refuses it, he asks as any member.
         """
         if self.institution is not None:
-            async with reach(self.institution, self.consortium, member, node) as client:
+            own = self.institution.card.name  # To look up this name would need a connection in turn.
+            consortium = (
+                self.consortium if member else replace(self.consortium, parties=lambda: {own: account_named(own)})
+            )
+            async with reach(self.institution, consortium, member, node) as client:
                 yield client
             return
-        owner = member or next(iter(self.consortium.member_keys))
+        founders = {one.name for one in self.consortium.genesis.members}
+        owner = member or min(self.consortium.member_keys, key=lambda name: name not in founders)
         keypair = self.consortium.keypair(owner)
         names = [state.name for state in self.state.nodes]
         if node and node not in names:
@@ -170,6 +198,15 @@ async def issuer_of(client: Client, asset: bytes) -> bytes | None:
                 return line.issuer
         after = lines[-1].asset
     return None
+
+
+async def keeper_of(client: Client, asset: bytes) -> bytes:
+    """Return the account that keeps an asset's register. InvalidInput ``unknown_register``."""
+    rows = (await table_rows(client, (Table.REGISTERS,)))[1][Table.REGISTERS]
+    if asset[12:] not in rows:
+        code, *known = (key.rstrip(b"\0").decode() for key in (asset[12:], *rows))
+        raise InvalidInput(f"there is no register {code!r}", hint=suggestion(code, known), code="unknown_register")
+    return Register.decode(rows[asset[12:]]).depository
 
 
 async def table_rows(client: Client, tables: Sequence[int]) -> tuple[int, dict[int, dict[bytes, bytes]]]:

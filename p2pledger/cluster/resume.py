@@ -52,12 +52,19 @@ def refuse_conflict(
         raise conflict(
             f"the cluster has no member {missing[0]}", why="members stand in the genesis, which never changes"
         )
+    roles = {member.name: set(member.roles) for member in genesis.members}
+    kept = {(register.code, register.depository) for register in genesis.registers}
+    for plan in members:
+        if lacking := sorted(set(plan.roles) - roles[plan.name]):
+            raise conflict(f"the cluster's {plan.name} was not founded with the role {lacking[0]}")
+        if plan.register and (plan.register, plan.name) not in kept:
+            raise conflict(f"the cluster's {plan.name} was not founded with the register {plan.register}")
     for what, wanted, has in (
         ("profile", profile, genesis.profile),
         ("engine", engine, genesis.engine),
         ("first rules version", rules, genesis.rules),
     ):
-        if wanted and wanted != has:
+        if wanted not in ("", None, has):
             raise conflict(f"the cluster has {what} {has}, not {wanted}")
     if seed is not None and seed != there.seed:
         raise conflict(f"the cluster was not made from seed {seed}")

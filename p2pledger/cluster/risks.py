@@ -14,9 +14,10 @@ import trio
 
 from p2pledger.api.client import Client, RequestFailed
 from p2pledger.cluster.node_selection import health_of
-from p2pledger.cluster.remote import Remote
+from p2pledger.cluster.remote import Remote, table_rows
 from p2pledger.cluster.validator_sets import sets_of
 from p2pledger.ledger.market.conditions.parties import SUPERVISORY_ROLES
+from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.validators import Validator, quorum_of
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market import changes as to
@@ -28,6 +29,7 @@ _PROBE_S: Final = 3.0
 CALL_POLLS: Final = 20
 """A new node that has just started has this many polls to call."""
 _POLL_S: Final = 0.5
+_MAX_NAMED: Final = 10
 
 
 async def change_risks(
@@ -49,7 +51,35 @@ async def change_risks(
             risks += await seat_risks(remote, client, after, warn)
     if to.SetParameter("voted_powers", 1) in changes:
         risks += await _suspensions(client, changes, names)
+    genesis = remote.consortium.genesis
+    has_fee = any(isinstance(one, to.SetParameter) and one.name == "least_fee" and one.value for one in changes)
+    if has_fee and not genesis.issued and not genesis.parameters.block_reward and not await client.least_fee():
+        risks += await _unfunded(client, changes, names)
+    if warn and any(isinstance(change, to.ExpelMember) for change in changes):
+        await _warn_of_orphaned_registers(client, changes, warn)
     return risks
+
+
+async def _unfunded(client: Client, changes: Sequence[to.Change], names: Names) -> list[str]:
+    """Return a sentence if a network's first fee would stop members that have no native money."""
+    funded = {change.account for change in changes if isinstance(change, to.IssueNativeMoney)}
+    with suppress(RequestFailed):  # A closed network shows balances to few readers.
+        funded.update((await table_rows(client, (Table.NATIVE,)))[1][Table.NATIVE])
+    members = [name for name, account in names.accounts.items() if account == account_named(name)]
+    poor = sorted(name for name in members if account_named(name) not in funded)
+    shown = ", ".join(poor[:_MAX_NAMED]) + (f" and {len(poor) - _MAX_NAMED} more" if poor[_MAX_NAMED:] else "")
+    return [f"members without native money could send no transaction: {shown}"] if poor else []
+
+
+async def _warn_of_orphaned_registers(
+    client: Client, changes: Sequence[to.Change], warn: Callable[[str], None]
+) -> None:
+    expelled = {change.member for change in changes if isinstance(change, to.ExpelMember)}
+    expelled -= {change.member for change in changes if isinstance(change, to.NameSuccessor)}
+    with suppress(RequestFailed):  # a node of an earlier version
+        for keeper in (await client.readers()).statement.keepers:
+            if keeper.account in expelled:
+                warn(f"{keeper.name} keeps a register, which nobody can serve until name_successor hands it on")
 
 
 def seats_after(seats: Sequence[Validator], changes: Sequence[to.Change]) -> list[Validator]:

@@ -197,6 +197,15 @@ class ServerConfig:
             )
         return self
 
+    def unused(self) -> list[str]:
+        """Return a sentence for each setting that has no effect beside the others."""
+        needs = (
+            ("index_port", self.index_port, "index"),
+            ("index_keep_days", self.index_keep_days, "index"),
+            ("max_snapshot_mib", self.limits_snapshots, "from_snapshot"),
+        )
+        return [f"{name} has no effect without {other}" for name, on, other in needs if on and not getattr(self, other)]
+
     @property
     def limits_snapshots(self) -> bool:
         """Whether ``max_snapshot_mib`` was set."""

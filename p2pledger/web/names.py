@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from functools import cached_property
 
+from p2pledger.api.names import node_names
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, owner_of
-from p2pledger.ledger.tables import Asset, Party
+from p2pledger.ledger.market.conditions.membership import ReaderRow
+from p2pledger.ledger.tables import Asset, Party, ValidatorsRow
 from p2pledger.primitives.names import account_named
 from p2pledger.primitives.notation.values import Names
 
@@ -53,16 +56,37 @@ class _Decimals(Mapping[bytes, int]):
         return sum(1 for _ in self)
 
 
+class _Nodes(Mapping[bytes, str]):
+    """Node key -> its name."""
+
+    def __init__(self, books: Books, engine: str) -> None:
+        self._books, self._engine = books, engine
+
+    @cached_property
+    def _names(self) -> dict[bytes, str]:
+        seats = ((seat.key, seat.name) for _, row in self._books.rows(ValidatorsRow) for seat in row.members)
+        return node_names(self._engine, seats, ((key[1:33], row.name) for key, row in self._books.rows(ReaderRow)))
+
+    def __getitem__(self, key: bytes) -> str:
+        return self._names[key]
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._names)
+
+    def __len__(self) -> int:
+        return len(self._names)
+
+
 @dataclass(frozen=True, slots=True)
 class KnownNames(Names):
     """Names as a state knows them."""
 
     books: Books | None = None
 
-    def name_of(self, account: bytes) -> str | None:
+    def party_name(self, account: bytes) -> str | None:
         party = None if self.books is None else self.books.row(Party, account)
         return None if party is None else party.name
 
 
-def names_of(books: Books) -> KnownNames:
-    return KnownNames(_Accounts(books), _Decimals(books), books=books)
+def names_of(books: Books, engine: str = "simplex") -> KnownNames:
+    return KnownNames(_Accounts(books), _Decimals(books), nodes=_Nodes(books, engine), books=books)

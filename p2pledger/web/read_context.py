@@ -18,7 +18,7 @@ from p2pledger.ledger.market.features.retention.views import explained
 from p2pledger.ledger.market.overview.views import response_of
 from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.market.reading.readers import NotEntitled
-from p2pledger.ledger.tables import Asset, Party, ValidatorsRow
+from p2pledger.ledger.tables import Asset, Party
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
@@ -79,9 +79,8 @@ class Look:
         self.scope = past.reader(key, session)
         self.read = self.reading(height)
         self.time_ms = self.read.place.time_ms
-        self.names = names_of(self.read.books)
+        self.names = names_of(self.read.books, self.past.genesis.engine)
         self._called: dict[bytes, str] = {}
-        self._validators: dict[bytes, str] = {}
 
     @property
     def is_late(self) -> bool:
@@ -132,11 +131,8 @@ class Look:
         return True
 
     def validator(self, key: bytes) -> str:
-        """The name of a validator, by its node key; how that begins where it has none."""
-        if not self._validators:
-            seats = [seat for _, row in self.read.books.rows(ValidatorsRow) for seat in row.members]
-            self._validators = {seat.key: seat.name for seat in (*seats, *self.past.genesis.validators)}
-        return self._validators.get(key) or key.hex()[:16]
+        """Return the name of a node, or the start of its key if it has none."""
+        return self.names.nodes.get(key) or key.hex()[:16]
 
     def asset(self, asset: bytes) -> Asset:
         """InvalidInput ``unknown_asset`` where it does not exist at this height."""

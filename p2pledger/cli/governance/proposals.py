@@ -13,7 +13,7 @@ from p2pledger.cli.output import command, counted, emit, listing, say
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
-from p2pledger.cli.shared.sending import SimulateOption, TimeoutOption, finish
+from p2pledger.cli.shared.sending import SimulateOption, TimeoutOption, finish, refuse_simulated_draft
 from p2pledger.cli.shared.views import emit_statement, plain_of, read_view
 
 if TYPE_CHECKING:
@@ -359,22 +359,31 @@ def _send(
     how: _Sending,
 ) -> None:
     """Signs and sends the operation, and tells where its proposal stands then; or leaves it in a draft."""
+    from contextlib import suppress
+
     import trio
 
     from p2pledger.api.ledger import signed_by
     from p2pledger.cli.governance.proposal_text import standing_text
     from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.errors import BadConfiguration
     from p2pledger.primitives.market.governance import Decree, Propose
-    from p2pledger.primitives.names import account_of_key
+    from p2pledger.primitives.names import account_named, account_of_key
     from p2pledger.primitives.schema.forms import operation_name
+    from p2pledger.server.config import load_keypair
 
+    refuse_simulated_draft(how.simulate, how.draft)
     remote = Remote(how.directory)
-    members, nodes = remote.consortium.member_keys, remote.consortium.node_keys
+    members, nodes, own = remote.consortium.member_keys, remote.consortium.node_keys, remote.institution
+    if own is not None and own.card.is_validator and how.by == own.card.name and how.by not in nodes:
+        with suppress(BadConfiguration):  # A member needs no node key to vote.
+            nodes = {how.by: load_keypair(own.folder)}
 
     async def run() -> Draft | tuple[Ending, str, ProposalLine | None]:
         async with remote.connect(node=how.node) as client:
             names = await known_names(client, remote)
-            if how.by in nodes and how.by not in names.accounts:  # a seat without a member votes with its node key
+            # A seat without a member votes with its node key.
+            if how.by in nodes and names.party_name(account_named(how.by)) is None:
                 account, keys = account_of_key(nodes[how.by].public_key), nodes
             else:
                 account, keys = account_named_by(names, how.by), members

@@ -111,7 +111,7 @@ def _decide(
     from p2pledger.cluster.remote import Remote
 
     remote = Remote(directory)
-    keepers = named or _keepers_here(remote)
+    keepers = named or trio.run(_keepers_here, remote, node)
     operations, signers = trio.run(_operations, remote, node, keepers, closed)
     if not operations:
         say(f"{' and '.join(keepers)} {'wants' if len(keepers) == 1 else 'want'} that already")
@@ -123,14 +123,16 @@ def _decide(
     say(_told(answer.statement))
 
 
-def _keepers_here(remote: Remote) -> list[str]:
+async def _keepers_here(remote: Remote, node: str) -> list[str]:
     """Those who keep a register and whose keys are here. InvalidInput if there is none."""
     from p2pledger.primitives.errors import InvalidInput
 
-    keepers = dict.fromkeys(register.depository for register in remote.consortium.genesis.registers)
-    found = [name for name in keepers if name in remote.consortium.member_keys]
+    async with remote.connect(node=node) as client:
+        keepers = (await client.readers()).statement.keepers
+    here = remote.key_names()
+    found = [here[line.account] for line in keepers if line.account in here]
     if not found:
-        why = f"registers are kept by {', '.join(keepers)}"
+        why = f"registers are kept by {', '.join(line.name for line in keepers)}"
         raise InvalidInput("no keeper's key is here", where=str(remote.directory / "keys"), why=why, code="no_key")
     return found
 

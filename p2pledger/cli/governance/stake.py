@@ -16,8 +16,6 @@ from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOp
 from p2pledger.cli.usage import native_money
 
 if TYPE_CHECKING:
-    from p2pledger.cluster.consortium import Consortium
-    from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.chain.blocks import Header
     from p2pledger.primitives.chain.transactions import Operation
 
@@ -55,16 +53,15 @@ def stake_show(
     from p2pledger.cluster.remote import Remote, table_rows
     from p2pledger.ledger.elections.pos import coin_age
     from p2pledger.ledger.tables import Native, Stake, Table
-    from p2pledger.primitives.names import account_of_key
 
     remote = Remote(directory)
-    consortium = remote.consortium
-    keys = consortium.node_keys_by_genesis
+    consortium, names = remote.consortium, remote.names
     wanted = set()
     if member:
-        wanted = {account_of_key(keys[member])} if member in keys else set()
-        if member in consortium.member_keys or not wanted:
-            wanted.add(consortium.account(member))
+        wanted = {names.find_account(member) or consortium.account(member), names.find_account(f"node {member}")}
+
+    def owner(account: bytes) -> str:
+        return names.name_of(account) or account.hex()
 
     async def run() -> tuple[int, dict[int, dict[bytes, bytes]]]:
         async with remote.connect(node=node) as client:
@@ -79,17 +76,17 @@ def stake_show(
             lines.append(
                 {
                     "id": identifier.hex(),
-                    "owner": _owner(consortium, row.account),
+                    "owner": owner(row.account),
                     "amount": row.amount,
                     "since_height": row.since_height,
                     "key": row.key.hex(),
-                    "node": _node(consortium, row.key),
+                    "node": remote.names.node_name(row.key),
                     "coin_age": coin_age(row, height + 1, cap),
                 }
             )
     lines.sort(key=lambda line: (line["owner"], line["since_height"], line["id"]))
     free = {
-        _owner(consortium, account): Native.decode(data).free
+        owner(account): Native.decode(data).free
         for account, data in tables[Table.NATIVE].items()
         if not wanted or account in wanted
     }
@@ -241,11 +238,11 @@ def delegates_show(
     wrong = [header for header in mine if order[header.view % parameters.delegates % len(order)] != header.proposer]
     staked = {key: Staked.decode(row).amount for key, row in tables[Table.STAKED].items()}
     past_epoch, past = last_epoch(state)
-    names = [_node(consortium, key) for key in order]
-    following = [_node(consortium, key) for key in schedule.order(schedule.round + 1)]
+    names = [remote.names.node_name(key) for key in order]
+    following = [remote.names.node_name(key) for key in schedule.order(schedule.round + 1)]
     lines = [
         {
-            "delegate": _node(consortium, each.key),
+            "delegate": remote.names.node_name(each.key),
             "key": each.key.hex(),
             "staked": staked.get(each.key, 0),
             "made": each.made,
@@ -267,7 +264,7 @@ def delegates_show(
                 "order_next_round": following,
                 "delegates": lines,
                 "last_epoch": past_epoch,
-                "last_epoch_faulty": [_node(consortium, each.key) for each in past if each.is_faulty],
+                "last_epoch_faulty": [remote.names.node_name(each.key) for each in past if each.is_faulty],
                 "blocks_compared": len(mine),
                 "blocks_out_of_order": [header.height for header in wrong],
             },
@@ -304,7 +301,7 @@ def _stake(
     from p2pledger.primitives.chain.transactions import Stake
 
     remote = Remote(directory)
-    operation = Stake(remote.consortium.account(member), amount, os.urandom(16), _key(remote, key))
+    operation = Stake(remote.consortium.account(member), amount, os.urandom(16), remote.names.node_key(key))
     identifier = operation.id.hex()
 
     def operations(decimals: dict[bytes, int]) -> list[Operation]:
@@ -334,28 +331,3 @@ def _unstake(
         raise InvalidInput(f"{stake!r} is not the id of a stake", why="it has 64 hexadecimal digits", code="bad_id")
     operation = Unstake(remote.consortium.account(member), bytes.fromhex(stake))
     send(remote, [member], [], lambda decimals: [operation], node, simulate, timeout_s, max_fee, as_json)
-
-
-def _key(remote: Remote, text: str) -> bytes:
-    """The public key of a node, by its name or as it is."""
-    from p2pledger.cluster.consortium import suggestion
-    from p2pledger.primitives.errors import InvalidInput
-
-    nodes = remote.consortium.node_keys_by_genesis
-    if text in nodes:
-        return nodes[text]
-    if re.fullmatch(r"[0-9a-fA-F]{64}", text):
-        return bytes.fromhex(text)
-    raise InvalidInput(f"there is no node {text!r}", hint=suggestion(text, list(nodes)), code="unknown_node")
-
-
-def _node(consortium: Consortium, key: bytes) -> str:
-    return next((name for name, known in consortium.node_keys_by_genesis.items() if known == key), key.hex())
-
-
-def _owner(consortium: Consortium, account: bytes) -> str:
-    """The member's name; of a node's own account, the node's."""
-    from p2pledger.primitives.names import account_of_key
-
-    nodes = {account_of_key(key): f"node {name}" for name, key in consortium.node_keys_by_genesis.items()}
-    return nodes.get(account) or consortium.name_of(account)

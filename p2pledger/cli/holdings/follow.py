@@ -55,7 +55,7 @@ def follow(
     from p2pledger.primitives.names import asset_id
 
     remote = Remote(directory)
-    member = reader or (who if who in remote.consortium.member_keys else "")
+    member = reader or remote.if_here(who)
 
     async def run() -> None:
         async with remote.connect(member, node) as client:

@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
     from p2pledger.api.block_contents import Ended
     from p2pledger.api.client import BlockAnswer, Client, HoldingsAnswer
-    from p2pledger.cluster.consortium import Consortium
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import SettledLine
@@ -109,8 +108,7 @@ def show(
 
     from p2pledger.api.block_contents import kept_block, taken_in, transactions_of
     from p2pledger.cli.shared.names import known_names
-    from p2pledger.cluster.remote import Remote, table_rows
-    from p2pledger.ledger.tables import Table, ValidatorsRow
+    from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.reasons import Reason
@@ -118,16 +116,11 @@ def show(
 
     remote = Remote(directory)
     consortium = remote.consortium
-    seats = {seat.key: seat.name for seat in consortium.genesis.validators}
 
     async def run() -> tuple[BlockAnswer, Block, int, list[Ended], Names, list[SettledLine]]:
         async with remote.connect(reader, node) as client:
             answer = await client.block(height)
             found = Block.decode(answer.block)
-            if height and found.header.proposer not in seats:
-                _, tables = await table_rows(client, (Table.VALIDATORS,))
-                for row in tables[Table.VALIDATORS].values():
-                    seats.update({seat.key: seat.name for seat in ValidatorsRow.decode(row).members})
             before_ms = 0
             if height and (below := await kept_block(client, height - 1)):
                 before_ms = Block.decode(below.block).header.time_ms
@@ -142,7 +135,7 @@ def show(
     for signed, code in transactions:
         outcome = Reason(code).title
         for operation in signed.transaction.operations:
-            told = _row_of(operation, consortium, names)
+            told = _row_of(operation, names)
             rows.append({"transaction": signed.id.hex(), **told, "outcome": outcome})
     moved = [
         {
@@ -156,7 +149,7 @@ def show(
         for line in settled
     ]
     header = found.header
-    seat = seats.get(header.proposer, "nobody")
+    seat = names.node_name(header.proposer) if height else "nobody"
     if as_json:
         emit(
             "p2pledger.block/1",
@@ -207,7 +200,7 @@ async def _settled(client: Client, height: int) -> list[SettledLine]:
             return lines
 
 
-def _row_of(operation: Operation, consortium: Consortium, names: Names) -> dict[str, str]:
+def _row_of(operation: Operation, names: Names) -> dict[str, str]:
     """One operation in the words of a trade table."""
     from p2pledger.primitives.chain.transactions import (
         Define,
@@ -231,9 +224,7 @@ def _row_of(operation: Operation, consortium: Consortium, names: Names) -> dict[
     decimals = names.decimals
 
     def name(account: bytes) -> str:
-        return names.name_of(account) or consortium.name_of(account)
-
-    nodes = {key: node for node, key in consortium.node_keys_by_genesis.items()}
+        return names.name_of(account) or account.hex()
 
     def row(
         what: str, giver: str, receiver: str, asset: bytes | None = None, units: int | None = None
@@ -267,7 +258,7 @@ def _row_of(operation: Operation, consortium: Consortium, names: Names) -> dict[
         case Pay(source, target, amount):
             return {**row("pay", name(source), name(target)), "amount": f"{amount:,}"}
         case Stake(account, amount, _, key):
-            return {**row("stake", name(account), nodes.get(key, key.hex())), "amount": f"{amount:,}"}
+            return {**row("stake", name(account), names.node_name(key)), "amount": f"{amount:,}"}
         case Unstake(account, _):
             return row("unstake", "", name(account))
         case SetFinality(asset, confirmations):

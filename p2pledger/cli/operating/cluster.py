@@ -91,12 +91,14 @@ def up(
               p2pledger cluster up --set block_interval_ms=40
               p2pledger cluster up --scenario joint_bond_ledger
     """
+    from p2pledger.cluster.consortium import load_genesis
     from p2pledger.cluster.development import chosen
     from p2pledger.cluster.directory import is_cluster
+    from p2pledger.primitives.chain.parameters import unused_under
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.web.launcher import is_installed, require_installed
 
-    chosen(profile, engine)
+    _, new_engine = chosen(profile, engine)
     if degree == 1:
         raise InvalidInput("a network in which each node has one session falls apart", hint="2 or more", code="usage")
     is_asked_for = explorer or (explorer is None and explorer_port > 0)
@@ -109,6 +111,10 @@ def up(
         index = True
     port = explorer_port if has_explorer else None
     overrides = read_overrides(settings)
+    if unused := unused_under(load_genesis(directory).engine if is_cluster(directory) else new_engine, overrides):
+        raise InvalidInput("; ".join(unused), hint="Leave it out, or choose another --engine", code="usage")
+    if explorer is False and explorer_port:
+        say("warning: --explorer-port has no effect with --no-explorer")
     plan = _Plan(validators, seed, profile, engine, network, degree, trace, rules, scenario, index, port, overrides)
     market = plan.market  # what is wrong with it is told before anything is made
     if detach:

@@ -11,7 +11,7 @@ import typer
 from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, listing, say
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 
 if TYPE_CHECKING:
     from p2pledger.cluster.founding import Founding
@@ -40,11 +40,15 @@ def draft(
     \b
     Example: p2pledger genesis draft founding.toml cards/*.toml --name bonds --set epoch_blocks=100
     """
-    from p2pledger.cluster.cards import cards_in, read_toml
+    from p2pledger.cluster.cards import Card, cards_in, read_toml
     from p2pledger.cluster.founding import Founding
 
     parameters = {"voted_powers": 1, **read_overrides(settings)}
-    members = [card for path in cards for card in cards_in(read_toml(path, "card"), str(path))]
+    members: list[Card] = []
+    for path in cards:
+        members += cards_in(values := read_toml(path, "card"), str(path))
+        if others := sorted(values.keys() - {"members"}):
+            warn(f"only the [[members]] of {path} are taken, not {', '.join(others)}")
     head = {"name": name, "time_ms": time.time_ns() // 1_000_000, "profile": profile, "engine": engine}
     founding = Founding.make(head, parameters, members)
     confirm(_risks(founding), is_accepted=accept_risk)
@@ -138,7 +142,9 @@ def _show(founding: Founding, file: Path, as_json: bool) -> None:
     genesis, parameters = founding.genesis, asdict(founding.parameters)
     quorum, weight = genesis.validator_set.quorum, genesis.validator_set.total_weight
     if not genesis.registers:
-        say("warning: no founder keeps a register, so no asset can ever be issued ('node init --register')")
+        say("warning: no founder keeps a register, so assets need a vote first ('node init --register')")
+    for sentence in founding.unused():
+        warn(sentence)
     if not founding.parameters.voted_powers and any("operator" in card.roles for card in founding.members):
         say("warning: without voted_powers an operator can appoint regulators alone (docs/operating/governance.md)")
     if as_json:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -10,8 +11,10 @@ import typer
 from p2pledger.cli.operating.genesis import write_new
 from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
 from p2pledger.cli.output import command, emit, listing, say
+from p2pledger.cli.shared.risks import warn
 
 if TYPE_CHECKING:
+    from p2pledger.cluster.cards import Card
     from p2pledger.cluster.institution import Institution
 
 __all__ = ["app"]
@@ -39,7 +42,7 @@ def init(
     ] = "validator",
     roles: Annotated[list[str] | None, typer.Option("--role", help="Such as bank; may be repeated.")] = None,
     registers: Annotated[
-        list[str] | None, typer.Option("--register", metavar="CODE", help="One that a founder keeps; may be repeated.")
+        list[str] | None, typer.Option("--register", metavar="CODE", help="One that it keeps; may be repeated.")
     ] = None,
     region: Annotated[str, typer.Option("--region", help="Where the node stands.")] = "",
     metrics: Annotated[
@@ -64,6 +67,9 @@ def init(
     made = Institution.make(
         directory, card, listen=listen, member_key=member_key, encrypt=encrypt, metrics=metrics, index=index
     )
+    _warn_without_node(card, {"--address": address, "--listen": listen, "--metrics": metrics, "--index": index})
+    if encrypt and member_key and not card.has_node:
+        warn("--encrypt has no effect: no key is new, and --member-key is copied as it is")
     _show("init", made, as_json, card=str(directory / CARD_FILE))
     say("next: to found a network, send the card to whoever drafts the genesis; to join one, 'p2pledger node join'")
 
@@ -94,6 +100,8 @@ def join(
     from p2pledger.cluster.institution import Institution
     from p2pledger.cluster.network_file import NetworkFile
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.server.config import load_config
+    from p2pledger.storage.tables import CHAIN_FILE
 
     institution, network = Institution.load(directory), NetworkFile.load(file)
     found = network.genesis.hash
@@ -102,9 +110,19 @@ def join(
     settings: dict[str, Any] = {"from_snapshot": True} if from_snapshot else {}
     if keep is not None:
         settings["keep_blocks"] = keep
+    before = load_config(institution.folder) if institution.card.has_node else None
     institution.join(network, settings)
+    _warn_without_node(institution.card, {"--from-snapshot": from_snapshot, "--keep": keep is not None})
+    if before is not None:
+        if from_snapshot and (institution.folder / CHAIN_FILE).exists():
+            warn(f"--from-snapshot has no effect while {CHAIN_FILE} holds blocks")
+        if before.degree not in (0, network.degree):
+            warn(f"degree is now {network.degree}, as in the network file, and no longer {before.degree}")
+        for name in ("address", "region"):
+            if getattr(institution.card, name) != (announced := getattr(before, name)):
+                warn(f"the {name} in card.toml is not used: the node takes {announced!r} from config.json")
     institution = Institution.load(directory)
-    proposal = write_admission(institution)
+    proposal = write_admission(institution, say=say)
     card = institution.card
     for one in institution.contacts():
         if network.genesis.validator_set.signer_of(one.key) is None:
@@ -142,7 +160,10 @@ def run(
         if audit.findings:
             raise NodeStopped("the store is damaged", where=str(folder), why=audit.findings[0], code="damaged_store")
         say(f"the store is sound up to height {audit.height:,}")
-    run_in_foreground(load_config(folder), say)
+    config = load_config(folder)
+    for sentence in config.unused():
+        warn(f"config.json: {sentence}")
+    run_in_foreground(config, say)
 
 
 @app.command()
@@ -382,6 +403,12 @@ def report_stop(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
     else:
         say(f"reporting the safety stop at {config.metrics}")
         trio.run(metrics.report_stop, config)
+
+
+def _warn_without_node(card: Card, options: Mapping[str, object]) -> None:
+    for option, value in options.items():
+        if value and not card.has_node:
+            warn(f"{option} has no effect: a client has no node")
 
 
 def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: object) -> None:

@@ -1,4 +1,4 @@
-"""Resolves account names: members from the genesis, parties by a query to a node."""
+"""Resolves the names in commands."""
 
 from __future__ import annotations
 
@@ -23,17 +23,16 @@ def members_of(remote: Remote) -> Mapping[str, bytes]:
 async def known_names(
     client: Client, remote: Remote, operation: str = "", texts: Mapping[str, str] | None = None
 ) -> Names:
-    """What people call accounts, members and parties that were registered later, and the decimals of assets."""
-    from p2pledger.api.ledger import all_decimals, named_accounts
+    """Return the resolver for all parties, nodes and assets."""
+    from p2pledger.api.ledger import all_names
     from p2pledger.primitives.notation.operations import Names, assets_named
 
-    members = members_of(remote)
-    accounts = {**members, **await named_accounts(client), **members}  # members come first, and keep their names
-    decimals = await all_decimals(client)
+    names = remote.with_own_node(await all_names(client))
+    accounts, decimals = {**members_of(remote), **names.accounts}, names.decimals  # A founder's first name is shown.
     if operation and texts is not None:
         # An asset that does not exist has no decimals: its amounts are smallest units, and the ledger will refuse it.
         decimals = {**dict.fromkeys(assets_named(operation, texts), 0), **decimals}
-    return Names(accounts, decimals, say)
+    return Names(accounts, decimals, say, names.nodes)
 
 
 def account_named_by(names: Names, who: str) -> bytes:

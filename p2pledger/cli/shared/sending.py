@@ -155,6 +155,13 @@ async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine
     return told.statement.lines
 
 
+def refuse_simulated_draft(simulate: bool, draft: Path | None) -> None:
+    from p2pledger.primitives.errors import InvalidInput
+
+    if simulate and draft is not None:
+        raise InvalidInput("--simulate and --draft exclude each other", hint="Leave one out", code="usage")
+
+
 def send(
     remote: Remote,
     signers: Sequence[str],
@@ -177,6 +184,7 @@ def send(
 
     from p2pledger.cluster.remote import decimals_of
 
+    refuse_simulated_draft(simulate, draft)
     if draft is not None:
 
         async def leave(path: Path) -> Draft:
@@ -188,11 +196,12 @@ def send(
         tell_draft(trio.run(leave, draft), draft, as_json=as_json)
         return
 
+    keypairs = [remote.consortium.keypair(name) for name in signers]
+
     async def run() -> Ending:
-        async with remote.connect(signers[0], node) as client:
+        async with remote.connect(remote.if_here(signers[0]), node) as client:
             todo = operations(await decimals_of(client, assets))
             transaction = await client.draft(todo, remote.consortium.account(signers[0]), max_fee=max_fee)
-            keypairs = [remote.consortium.keypair(name) for name in signers]
             return await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout_s)
 
     ending = trio.run(run)

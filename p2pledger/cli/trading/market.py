@@ -20,7 +20,7 @@ from p2pledger.api.references import INSTRUCTION, instruction_meant
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
-from p2pledger.cli.shared.names import account_named_by, known_names, members_of
+from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, finish
 
 if TYPE_CHECKING:
@@ -172,7 +172,7 @@ def send_operation(
     if zone:
         say(zone)
     remote = Remote(directory)
-    asker = remote.if_here(sign[0]) if sign and sign[0] in members_of(remote) else ""
+    asker = remote.if_here(sign[0]) if sign else ""
 
     async def asked_for(client: Client) -> tuple[Operation, Names]:
         names = await known_names(client, remote, name, texts)

@@ -11,7 +11,6 @@ import typer
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import DraftOption
-from p2pledger.cli.shared.names import members_of
 from p2pledger.cli.shared.sending import Ending, MaxFeeOption, SimulateOption, TimeoutOption, send
 from p2pledger.cli.usage import AmountCommand, native_money
 from p2pledger.primitives.text.amounts import units_of
@@ -102,7 +101,7 @@ def trade(
 @command
 def pay(
     source: Annotated[str, typer.Argument(metavar="FROM", help="Who pays.")],
-    target: Annotated[str, typer.Argument(metavar="TO", help="A member, or a node: the account of its key.")],
+    target: Annotated[str, typer.Argument(metavar="TO", help="A member, or a node: 'node NAME'.")],
     amount: Annotated[int, typer.Argument(parser=native_money, metavar="AMOUNT", help="Native money.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -119,12 +118,13 @@ def pay(
     """
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.chain.transactions import Pay
-    from p2pledger.primitives.names import account_of_key
+    from p2pledger.primitives.names import account_named
 
     remote = Remote(directory)
-    nodes = remote.consortium.node_keys_by_genesis
-    is_node = target in nodes and target not in members_of(remote)
-    receiver = account_of_key(nodes[target]) if is_node else remote.consortium.account(target)
+    names = remote.names
+    # A party that a sponsor has registered under a node's name does not get the node's money.
+    is_node = names.find_node(target) is not None and names.party_name(account_named(target)) is None
+    receiver = names.find_account(f"node {target}" if is_node else target) or remote.consortium.account(target)
     operation = Pay(remote.consortium.account(source), receiver, amount)
     send(remote, [source], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json, draft)
 
@@ -149,23 +149,21 @@ def finality(
     """
     import trio
 
-    from p2pledger.cluster.opening import keeper_of
-    from p2pledger.cluster.remote import Remote, issuer_of
+    from p2pledger.cluster.remote import Remote, issuer_of, keeper_of
     from p2pledger.primitives.chain.transactions import SetFinality
     from p2pledger.primitives.names import asset_id
 
     remote = Remote(directory)
     named = asset_id(asset)
     operation = SetFinality(named, confirmations)
-    keeper = keeper_of(remote.consortium, asset)
 
-    async def issuer() -> bytes | None:
-        async with remote.connect(remote.if_here(keeper), node) as client:
-            return await issuer_of(client, named)
+    async def ask() -> tuple[bytes, bytes | None]:
+        async with remote.connect(node=node) as client:
+            return await keeper_of(client, named), await issuer_of(client, named)
 
-    account = trio.run(issuer)
-    members = {remote.consortium.account(name): name for name in remote.consortium.member_keys}
-    signers = [members.get(account, keeper) if account is not None else keeper]
+    keeper, issuer = trio.run(ask)
+    here = remote.key_names()
+    signers = [here.get(issuer or keeper) or here.get(keeper) or remote.names.name_of(issuer or keeper) or keeper.hex()]
     send(remote, signers, [named], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json, draft)
 
 

@@ -42,6 +42,19 @@ VOTED_ONLY: Final = frozenset(
 )
 """The parameters that no genesis has: the fields of the ledger's ``CapacityTerms``."""
 
+_ENGINES_OF: Final = {
+    "view_timeout_cap_ms": ("simplex",),
+    "block_interval_ms": ("simplex",),
+    "slot_ms": ("pow", "pos", "dpos", "poa"),
+    "finality_depth": ("pow", "pos", "dpos", "poa"),
+    "delegates": ("dpos",),
+    "epoch_rounds": ("dpos",),
+    "coin_age_cap": ("pos",),
+    "modifier_depth": ("pos",),
+    "initial_difficulty": ("pow",),
+    "difficulty_window": ("pow", "pos"),
+}
+"""The parameters that only some engines use."""
 _MOST_EPOCH_SLOTS: Final = 16_384
 _BOUNDS: Final = (
     ("max_operations", 65_535, "a receipt names an operation in 16 bits"),
@@ -176,6 +189,11 @@ class Parameters:
         """Return the values in the order of their identifiers, up to the last one that is stated."""
         values = asdict(self)
         return tuple(values.values())[: list(values).index(list(self.stated())[-1]) + 1]
+
+
+def unused_under(engine: str, names: Iterable[str]) -> list[str]:
+    """Return a sentence for each of these parameters that the engine does not use."""
+    return [f"{name} has no effect under {engine}" for name in names if engine not in _ENGINES_OF.get(name, (engine,))]
 
 
 def refuse_voted_only(names: Iterable[str]) -> None:

@@ -2,7 +2,7 @@
 
 The command line, scenario files and views all use this module, so that a value is written the same way everywhere:
 
-    account        a name that is known, or 64 hexadecimal digits
+    account        a party's name, `node NAME`, or 64 hexadecimal digits
     asset          CNY@ICBC                 register    CSDC            instrument   DE0005140008
     amount         1,050.25 of the asset beside it, or 105025 units of the smallest size; these where there is none
     number         18                       switch      on, off         choice       lower-case name
@@ -28,6 +28,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from p2pledger.primitives.chain.transactions import Stake
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import isin_is_valid
@@ -74,6 +75,8 @@ def operation_of(name: str, fields: Mapping[str, Plain], names: Names, salt: byt
     """The operation of this name with these fields. ``salt``: 16 bytes for what asks for a salt and gets none."""
     kind = operation_kind(name)
     try:
+        if kind is Stake and isinstance(key := fields.get("key"), str) and (node := names.find_node(key)):
+            fields = {**fields, "key": node}
         operation: Operation = _built(kind, kind.form, fields, names, salt, b"")
     except InvalidInput as error:
         error.where = operation_name(kind) if not error.where else f"{operation_name(kind)}, {error.where}"

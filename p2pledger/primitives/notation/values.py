@@ -10,7 +10,15 @@ from typing import Any, Final
 
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.names import as_known, asset_id, asset_text, register_code
+from p2pledger.primitives.names import (
+    account_named,
+    account_of_key,
+    as_known,
+    asset_id,
+    asset_text,
+    register_code,
+    suggestion,
+)
 from p2pledger.primitives.notation.descriptions import Plain, expected, meant, wrong
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import (
@@ -60,6 +68,7 @@ NAMES: Final[Mapping[str, type[Operation]]] = {operation_name(kind): kind for ki
 """The operations by the names that people use."""
 
 _INSTRUMENT: Final = re.compile(r"[A-Z0-9]{1,12}")
+_HEX_32: Final = re.compile(r"[0-9a-fA-F]{64}")
 _CODE: Final = re.compile(rb"[A-Z0-9]+\0*")
 _SWITCH: Final = {"on": True, "off": False, "true": True, "false": False, "yes": True, "no": False}
 _UNSEEN: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
@@ -71,15 +80,55 @@ _POLICY: Final = re.compile(r"(\d+) of ([0-9a-f:, ]+?)(?: version (\d+))?", re.A
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """What turns texts into values and back: the accounts that have names, and the decimals of assets."""
+    """Resolves names and finds them again: of parties, of nodes, and the decimals of assets.
+
+    The account of a node's key, which earns its fees and rewards, is called ``node NAME``.
+    """
 
     accounts: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
     decimals: Mapping[bytes, int] = dataclasses.field(default_factory=dict)
     say: Say = dataclasses.field(default=silent, repr=False, compare=False)
     """Hears what a value was taken for that may have been meant otherwise."""
+    nodes: Mapping[bytes, str] = dataclasses.field(default_factory=dict)
+    """Names by node key. The last key of a name is its present one."""
 
     def name_of(self, account: bytes) -> str | None:
+        """Return the name of a party, or of a node's account."""
+        return self.party_name(account) or next(
+            (f"node {name}" for key, name in self.nodes.items() if account_of_key(key) == account), None
+        )
+
+    def party_name(self, account: bytes) -> str | None:
         return next((name for name, held in self.accounts.items() if held == account), None)
+
+    def find_account(self, text: str) -> bytes | None:
+        """Return the account of ``node NAME``, a party, 64 hexadecimal digits, a member's first name, or a node."""
+        name = text.strip()
+        if name.startswith("node ") and (key := self.find_node(name[5:])):
+            return account_of_key(key)
+        if (known := as_known(name, self.accounts)) in self.accounts:
+            return self.accounts[known]
+        if _HEX_32.fullmatch(name):
+            return bytes.fromhex(name)
+        if name.isprintable() and self.party_name(account_named(name)) is not None:
+            return account_named(name)
+        return account_of_key(key) if (key := self.find_node(name)) else None
+
+    def find_node(self, name: str) -> bytes | None:
+        """Return the present key of the node of this name."""
+        keys = {known: key for key, known in self.nodes.items() if known}
+        return keys.get(as_known(name, keys))
+
+    def node_key(self, text: str) -> bytes:
+        """Return the key of a node's name, or of 64 hexadecimal digits. InvalidInput ``unknown_node``."""
+        if key := bytes.fromhex(text) if _HEX_32.fullmatch(text) else self.find_node(text):
+            return key
+        hint = suggestion(text, list(dict.fromkeys(self.nodes.values())))
+        raise InvalidInput(f"there is no node {text!r}", hint=hint, code="unknown_node")
+
+    def node_name(self, key: bytes) -> str:
+        """Return the name of a node, or its key in hexadecimal."""
+        return self.nodes.get(key) or key.hex()
 
 
 def operation_kind(name: str) -> type[Operation]:
@@ -102,9 +151,9 @@ def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") ->
             return 0
     match field:
         case Account():
-            if isinstance(plain, str) and (known := as_known(plain.strip(), names.accounts)) in names.accounts:
-                return names.accounts[known]
-            if isinstance(plain, str) and plain and not re.fullmatch(r"[0-9a-fA-F]{64}", plain):
+            if isinstance(plain, str) and plain:
+                if account := names.find_account(plain):
+                    return account
                 hint = meant(plain, names.accounts) or f"It is {expected(field)}"
                 raise InvalidInput(f"there is no account {plain!r}", hint=hint, code="unknown_account")
             return _bytes(field, plain, field.width, lambda text: None)
