@@ -45,7 +45,8 @@ async def named_nodes(client: Client) -> dict[bytes, str]:
 
 
 async def _rows(client: Client, table: int, kind: bytes) -> list[tuple[bytes, Fields]]:
-    found, after = [], kind.ljust(81, b"\0") if kind else b""
+    found: list[tuple[bytes, Fields]] = []
+    after = kind.ljust(81, b"\0") if kind else b""
     while True:
         lines = (await client.rows(table, after=after, limit=_PAGE)).lines
         for after, data in lines:

@@ -150,7 +150,7 @@ def test_a_late_producer_is_known_by_name_under_pos(market: Market) -> None:
         assert ledger.do("stake", account="A", amount=1_000_000, key="B").code == 0
     assert sorted(line["node"] for line in market.at("A", "stake", "show")["stakes"]) == ["A", "B", "B"]
     for _ in range(50):
-        height = market.at("A", "tx", "pay", "A", "node B", 1)["height"]
+        height = market.at("A", "tx", "pay", "A", "B", 1)["height"]
         if market.at("A", "block", "show", height)["proposer"] == "B":
             return
     pytest.fail("B has made no block")

@@ -32,7 +32,7 @@ async def known_names(
     if operation and texts is not None:
         # An asset that does not exist has no decimals: its amounts are smallest units, and the ledger will refuse it.
         decimals = {**dict.fromkeys(assets_named(operation, texts), 0), **decimals}
-    return Names(accounts, decimals, say, names.nodes)
+    return Names(accounts, decimals, say, nodes=names.nodes)
 
 
 def account_named_by(names: Names, who: str) -> bytes:

@@ -89,7 +89,7 @@ class Names:
     decimals: Mapping[bytes, int] = dataclasses.field(default_factory=dict)
     say: Say = dataclasses.field(default=silent, repr=False, compare=False)
     """Hears what a value was taken for that may have been meant otherwise."""
-    nodes: Mapping[bytes, str] = dataclasses.field(default_factory=dict)
+    nodes: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
     """Names by node key. The last key of a name is its present one."""
 
     def name_of(self, account: bytes) -> str | None:
