@@ -7,7 +7,6 @@ producer joins under pos and dpos, where seats never change.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from contextlib import suppress
 from typing import Final
 
 from p2pledger.api.client import Client, RequestFailed
@@ -33,26 +32,32 @@ def node_names(
 
 async def named_nodes(client: Client) -> dict[bytes, str]:
     """Return ``node_names`` of every node that has had a seat or is a reader."""
-    seats, readers = [], []
-    for _, row in await _rows(client, _VALIDATORS, b""):
-        for values in row.array("seats", most=1_024):
+    seats = []
+    for data in (await rows_of_kind(client, _VALIDATORS)).values():
+        for values in _only_field(data).array("seats", most=1_024):
             seat = Fields(values, what="seat", count=3)
             key, _, name = seat.binary("key", 32), seat.integer("weight"), seat.text("name", most=64)
             seats.append((key, name))
-    with suppress(RequestFailed):  # A node of the first release has no such table.
-        readers = [(key[1:33], row.text("name", most=64)) for key, row in await _rows(client, _GOVERNANCE, _READERS)]
+    rows = await rows_of_kind(client, _GOVERNANCE, _READERS)
+    readers = [(key[1:33], _only_field(data).text("name", most=64)) for key, data in rows.items()]
     return node_names(client.genesis.engine, seats, readers)
 
 
-async def _rows(client: Client, table: int, kind: bytes) -> list[tuple[bytes, Fields]]:
-    found: list[tuple[bytes, Fields]] = []
+async def rows_of_kind(client: Client, table: int, kind: bytes = b"") -> dict[bytes, bytes]:
+    """Return the rows of a public table, or of one kind in it. A node too old to have the table has no rows."""
+    found: dict[bytes, bytes] = {}
     after = kind.ljust(81, b"\0") if kind else b""
     while True:
-        lines = (await client.rows(table, after=after, limit=_PAGE)).lines
-        for after, data in lines:
-            if not after.startswith(kind):
+        try:
+            lines = (await client.rows(table, after=after, limit=_PAGE)).lines
+        except RequestFailed as error:
+            if error.code == "bad_arguments":
                 return found
-            values = decode(data, limit_bytes=len(data), what="row")
-            found.append((after, Fields(values, what="row", count=2, version=1)))
-        if len(lines) < _PAGE:
+            raise
+        found.update(line for line in lines if line[0].startswith(kind))
+        if len(lines) < _PAGE or not (after := lines[-1][0]).startswith(kind):
             return found
+
+
+def _only_field(row: bytes) -> Fields:
+    return Fields(decode(row, limit_bytes=len(row), what="row"), what="row", count=2, version=1)

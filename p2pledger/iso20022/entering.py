@@ -19,11 +19,13 @@ from typing import Final
 
 from p2pledger.api.client import Client, RequestFailed
 from p2pledger.api.ledger import Ledger, signed_by
+from p2pledger.api.names import rows_of_kind
 from p2pledger.api.queries import Questions
 from p2pledger.cluster.remote import TableReader, table_rows
 from p2pledger.iso20022.inbox import Inbox, Message
 from p2pledger.iso20022.incoming import Rejected, Request, identity_of, read_document, read_request
 from p2pledger.iso20022.settings import SETTINGS_FILE, Settings
+from p2pledger.ledger.market.conditions.membership import SuccessorRow
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.blocks import Block
@@ -90,7 +92,7 @@ class Processed:
 
 @dataclass(frozen=True, slots=True)
 class Gateway:
-    """``keys``: of the members, by name. ``calendars``: the tables of registers and calendars. ``open`` makes one."""
+    """``keys``: of the members, by name. ``calendars``: registers, calendars and successors. ``open`` makes one."""
 
     client: Client
     inbox: Inbox
@@ -106,9 +108,8 @@ class Gateway:
         tables = {table: (await table_rows(client, [table]))[1][table] for table in map(int, _CALENDAR_TABLES)}
         newest = Block.decode((await client.block((await client.status()).final_height)).block).header
         names = await Ledger(client, ()).names()
-        return cls(
-            client, inbox, settings, keys, names, TableReader({Table.SHARED: {}, **tables}), newest.protocol_version
-        )
+        tables[Table.GOVERNANCE] = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
+        return cls(client, inbox, settings, keys, names, TableReader(tables), newest.protocol_version)
 
     async def process(self, number: int) -> Processed:
         """Enters a message of the inbox, or notes why not. If the network fails, the error passes and it stays open."""

@@ -87,7 +87,7 @@ class RecoveredRow(PartRow):
 class SuccessorRow(PartRow):
     """By expelled member: the party that has its functions now, and the registers whose first keeper it was."""
 
-    table: ClassVar[Table] = Table.SHARED
+    table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 165
 
     successor: bytes
