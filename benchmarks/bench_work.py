@@ -251,7 +251,7 @@ def forgetting(count: int) -> str:
     executed_ns = time.thread_time_ns()
     world.version = child
     block_ms, release_ms = (executed_ns - begun) // 10**6, (time.thread_time_ns() - executed_ns) // 10**6
-    return f"forgetting {count:,} transactions: {block_ms} ms in the block, {release_ms} ms to free them\n"
+    return f"{count:,} transactions expire at once: {block_ms} ms in the block, {release_ms} ms to free them\n"
 
 
 def main() -> int:

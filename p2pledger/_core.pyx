@@ -153,7 +153,7 @@ cdef extern from "p2l.h" nogil:
     int p2l_state_delete(p2l_state *state, unsigned table, const uint8_t *key, int *found)
     int p2l_state_delete_prefix(p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
                                 uint64_t *deleted)
-    int p2l_state_delete_below(p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
+    int p2l_state_delete_first(p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t limit,
                                uint64_t *deleted)
     void p2l_state_hash(p2l_state *state)
     void p2l_state_root(const p2l_state *state, uint8_t *root)
@@ -1497,11 +1497,6 @@ cdef class Version(_State):
             self.leave()
 
 
-ctypedef int (*delete_rows)(
-    p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t *deleted
-) noexcept nogil
-
-
 @cython.final
 cdef class Branch(_State):
     """A state being written. It has one owner at a time; a second thread in it raises BranchInUse."""
@@ -1597,13 +1592,13 @@ cdef class Branch(_State):
 
     def delete_prefix(self, table, prefix):
         """Deletes all rows whose key starts so; returns their number."""
-        return self.delete_many(table, prefix, p2l_state_delete_prefix)
+        return self.delete_many(table, prefix, False, 0)
 
-    def delete_below(self, table, key_prefix_exclusive):
-        """Deletes all rows whose key is below the given (start of a) key; returns their number."""
-        return self.delete_many(table, key_prefix_exclusive, p2l_state_delete_below)
+    def delete_below(self, table, key_prefix_exclusive, limit=None):
+        """Deletes the rows whose key is below the given (start of a) key, the first ``limit``; returns their number."""
+        return self.delete_many(table, key_prefix_exclusive, True, _UINT64_MAX if limit is None else limit)
 
-    cdef object delete_many(self, object table, object prefix, delete_rows delete):
+    cdef object delete_many(self, object table, object prefix, bint is_below, uint64_t limit):
         cdef p2l_state *state = self.enter()
         cdef unsigned number
         cdef bytes start
@@ -1615,7 +1610,10 @@ cdef class Branch(_State):
             start = as_prefix(state, number, prefix)
             span = span_of(start)
             with nogil:
-                status = delete(state, number, span.data, span.size, &deleted)
+                if is_below:
+                    status = p2l_state_delete_first(state, number, span.data, span.size, limit, &deleted)
+                else:
+                    status = p2l_state_delete_prefix(state, number, span.data, span.size, &deleted)
             self.finish(status)
             return deleted
         finally:

@@ -285,10 +285,10 @@ class Branch:
         with self._owned() as tables:
             return tables.delete_prefix(*tables.check_prefix(table, prefix))
 
-    def delete_below(self, table: int, key_prefix_exclusive: bytes) -> int:
-        """Deletes all rows whose key is below the given (start of a) key; returns their number."""
+    def delete_below(self, table: int, key_prefix_exclusive: bytes, limit: int | None = None) -> int:
+        """Deletes the rows whose key is below the given (start of a) key, the first ``limit``; returns their number."""
         with self._owned() as tables:
-            return tables.delete_below(*tables.check_prefix(table, key_prefix_exclusive))
+            return tables.delete_below(*tables.check_prefix(table, key_prefix_exclusive), limit)
 
     def root(self) -> bytes:
         """The state root: 32 bytes."""

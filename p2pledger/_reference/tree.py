@@ -199,10 +199,10 @@ class Tables:
         self.counts[table] -= count
         return count
 
-    def delete_below(self, table: int, bound: bytes) -> int:
+    def delete_below(self, table: int, bound: bytes, limit: int | None = None) -> int:
         count = 0
         top = self.tops[table]
-        while top is not None:
+        while top is not None and count != limit:
             first = next(_leaves(top))
             if first.key >= bound:
                 break

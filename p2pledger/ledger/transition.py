@@ -88,6 +88,7 @@ from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 __all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", "reward_at", "simulate"]
 
 
+_MAX_FORGOTTEN: Final = 65_536
 _BLOCK_FULL: Final = Reason.BLOCK_FULL.to_bytes(2, "big") + WHOLE_TRANSACTION.to_bytes(2, "big")
 _NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
 _NOTHING_TOLD: Final[Mapping[int, tuple[object, ...]]] = MappingProxyType({})
@@ -192,8 +193,9 @@ def _execute(
     window, least_fee, limit_bytes = parameters.replay_window, parameters.least_fee, parameters.max_transaction_bytes
     with parent.branch() as branch:
         elections.open_block(branch, header, spec)
-        # What was remembered for heights that have passed can expire only: nobody needs to remember it.
-        branch.delete_below(Table.REPLAY, place.height.to_bytes(8, "big"))
+        # An expired transaction is refused by its height alone. Each block forgets more than it adds.
+        limit = _MAX_FORGOTTEN + sum(batch.count for batch in batches) if place.has(Gate.PAGED_EXPIRY) else None
+        branch.delete_below(Table.REPLAY, place.height.to_bytes(8, "big"), limit)
         due = run_due(branch, place, in_bulk=in_bulk)
         faults = _Faults([*due.faults], in_bulk and is_compiled(branch))
         all_codes: list[bytes] = []

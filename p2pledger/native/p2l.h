@@ -173,6 +173,9 @@ int p2l_state_delete_prefix(struct p2l_state *state, unsigned table, const uint8
                             uint64_t *deleted);
 int p2l_state_delete_below(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
                            uint64_t *deleted);
+/* The same for at most `limit` rows, the first ones, in time that follows the rows deleted. */
+int p2l_state_delete_first(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t limit,
+                           uint64_t *deleted);
 /* Computes what hashes are missing. A state on which it was called last is safe for readers in all threads. */
 void p2l_state_hash(struct p2l_state *state);
 /* These need p2l_state_hash before. */

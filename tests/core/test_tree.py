@@ -171,7 +171,8 @@ def test_a_long_walk_with_wide_keys(compiled: ModuleType) -> None:
                 case 4:
                     results = [branch.delete_prefix(table, prefix) for branch in pair]
                 case 5:
-                    results = [branch.delete_below(table, prefix) for branch in pair]
+                    limit = rng.choice((None, 0, 1, 2, 5))
+                    results = [branch.delete_below(table, prefix, limit) for branch in pair]
                 case _:
                     after = None if rng.random() < 0.3 else key
                     results = [branch.scan(table, prefix[:1], after, 7) for branch in pair]

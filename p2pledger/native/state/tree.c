@@ -875,6 +875,32 @@ int p2l_state_delete_prefix(struct p2l_state *state, unsigned table, const uint8
     return status;
 }
 
+/* The leaf after `*skipped` others, or an earlier one if that is not below the bound. NULL if the subtree ends first. */
+static const struct p2l_node *leaf_skip(const struct p2l_node *node, const uint8_t *bound, size_t size,
+                                        uint64_t *skipped)
+{
+    for (; !is_leaf(node); node = as_fork(node)->child[1]) {
+        const struct p2l_node *found = leaf_skip(as_fork(node)->child[0], bound, size, skipped);
+        if (found != NULL)
+            return found;
+    }
+    if (*skipped == 0 || memcmp(leaf_key(node), bound, size) >= 0)
+        return node;
+    --*skipped;
+    return NULL;
+}
+
+int p2l_state_delete_first(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t limit,
+                           uint64_t *deleted)
+{
+    const struct p2l_node *kept = NULL;
+    if (size > 0 && state->counts[table] > limit)
+        kept = leaf_skip(state->tops[table], prefix, size, &limit);
+    if (kept != NULL)
+        return p2l_state_delete_below(state, table, leaf_key(kept), state->widths[table], deleted);
+    return p2l_state_delete_below(state, table, prefix, size, deleted);
+}
+
 /* Walks the path of the bound: whatever hangs left of it goes. */
 int p2l_state_delete_below(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
                            uint64_t *deleted)

@@ -21,7 +21,17 @@ from p2pledger.ledger.market.features.netting.cycles import Phase
 from p2pledger.ledger.market.features.orders import limits, shares
 from p2pledger.ledger.market.features.parties import permissions as permission_rules
 from p2pledger.ledger.market.features.parties import registration
-from p2pledger.ledger.tables import Account, Asset, AssetFlag, Holding, Party, Table, validators_key
+from p2pledger.ledger.tables import (
+    Account,
+    Asset,
+    AssetFlag,
+    Holding,
+    Party,
+    ReplayRow,
+    Table,
+    replay_key,
+    validators_key,
+)
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -354,3 +364,18 @@ def test_the_walk_mixes_unfinished_counts_and_flags_with_everything(monkeypatch:
     tally = Tally()
     walk_leg(28, 1, 400, tally)
     assert tally.worked["count_holders"]
+
+
+@pytest.mark.parametrize(("version", "left"), [(4, [0, 0]), (5, [99, 0])])
+def test_transactions_that_expire_together_are_forgotten_over_several_blocks(version: int, left: list[int]) -> None:
+    world = World(checked=False, witnessed=False)
+    world.rules_version = version
+    with world.version.branch() as branch:
+        for number in range(65_536 + 100):
+            branch.put(Table.REPLAY, replay_key(world.height, number.to_bytes(32, "big")), ReplayRow(0, 0, 0).encode())
+        world.version = branch.commit()
+    expired, found = world.height.to_bytes(8, "big"), []
+    for _ in left:
+        world.open("alice", f"account {len(found)}")
+        found.append(len(world.version.scan(Table.REPLAY, expired)))
+    assert found == left
