@@ -189,3 +189,19 @@ def test_dark_and_light_follow_the_system_until_somebody_chooses(page: Page) -> 
     assert page.run(brightness) > 200
     page.open("?network")
     assert page.run(brightness) > 200
+
+
+def test_every_page_warns_while_the_node_is_not_healthy(page: Page) -> None:
+    warning = "return document.querySelector('.unhealthy').innerText"
+    page.open("?network")
+    assert page.run(warning) == ""
+    page.run(
+        "const real = fetch; window.told = { ok: false, state: 'connecting' };"
+        "window.fetch = async (path, options) => (path === 'health' ? Response.json(told) : real(path, options));"
+    )
+    assert "not healthy (connecting)" in page.until(warning)
+    page.go("?blocks&lang=zh")
+    assert "节点状态异常" in page.run(warning)
+    page.picture("unhealthy")
+    page.run("told.ok = true")
+    page.until(f"{warning} === ''")
