@@ -36,8 +36,6 @@ from p2pledger.primitives.chain.messages import MAX_WITNESSES, Answer, Confirmat
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["KEEP_MS", "MAX_AGE_MS", "PROBING_WIRE_VERSION", "Freshness"]
-
 MAX_AGE_MS: Final = 5_000
 """The greatest age of a quorum's confirmation with which a node is current."""
 KEEP_MS: Final = 30_000
