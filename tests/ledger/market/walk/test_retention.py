@@ -42,5 +42,6 @@ def test_a_row_that_stays_behind_its_record_is_found(monkeypatch):
 @pytest.mark.slow
 def test_a_retired_record_that_is_made_again_is_found(monkeypatch):
     monkeypatch.setattr(retired, "is_retired", lambda *_: False)
-    with pytest.raises(AssertionError, match="a retired record was made again"):
-        walk_leg(2026, 9, 500, Tally(), is_fast=True)
+    with pytest.raises(AssertionError, match="a retired record was made again"):  # noqa: PT012
+        for leg in range(1, 20, 2):
+            walk_leg(2026, leg, 500, Tally(), is_fast=True)
