@@ -76,6 +76,7 @@ class Gate(Enum):
     PENALTIES_NEVER_LAPSE = 5, "A penalty waits for its reference price however long that takes."
     VIEW_INDEXES = 5, "The state holds indexes by which a view reads only the rows of its subject."
     AFFIRM_WITHOUT_FEES = 5, "A side may affirm the digest of an instruction without the fees of other parties."
+    PAST_SETTLEMENT_DATES = 5, "Two parties may instruct a trade up to 20 business days after its settlement date."
     PAGED_RECORD_DATES = 5, "Record dates end over several blocks if necessary, and all other business waits for that."
     MARKETS_ARE_LIMITED = 5, "At most 256 markets have terms of netting."
     PAGED_ENACTMENT = 5, "A block enacts one costly proposal, and the search for a regulator may take several."

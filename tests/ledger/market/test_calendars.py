@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, calendar_key
 from p2pledger.primitives.market.calendars import NO_OFFSET, HalfDay, Lateness, OffsetChange
+from p2pledger.primitives.market.instructions import Settle
 from tests.ledger.market.market_world import DAY_MS, START_MS, account, founded
 from tests.ledger.market.trading import TODAY, affirm, at, calendar, instruct, matched, state
 from tests.ledger.market.trading import dvp as bonds
@@ -159,6 +160,35 @@ def test_a_value_date_is_a_business_day_to_come(settle_day: int) -> None:
     world.do(calendar(holidays=(TODAY + 4,)), "operator")
     entered = instruct("alice", bonds(), "bob", settle_day=settle_day, calendar="TARGET", trade_day=TODAY - 1)
     assert world.refuse("bad_value_date", entered, "alice").startswith("calendar TARGET: next open day Monday")
+
+
+def test_a_late_instruction_keeps_its_date_and_matches_one_that_came_in_time() -> None:
+    world = founded()
+    world.do(calendar(), "operator")
+    sold, bought = (
+        instruct(*sides, calendar="TARGET") for sides in (("alice", bonds(), "bob"), ("bob", bonds(), "alice"))
+    )
+    world.do(sold, "alice")
+    world.do(bought, "bob", at_ms=at(TODAY + 5, 9))  # Saturday
+    row = state(world, sold.id)
+    assert (row.pair, row.settle_day, row.effective_day) == (bought.id, TODAY, TODAY + 7)
+    world.do(Settle(sold.id, account("alice")), "alice", at_ms=at(TODAY + 7, 9))
+    assert state(world, sold.id).final.height
+
+
+@pytest.mark.parametrize(
+    ("version", "other", "days", "reason"),
+    [
+        (5, "bob", 20, "ok"),
+        (5, "bob", 21, "bad_value_date"),
+        (5, "", 1, "bad_value_date"),
+        (4, "bob", 1, "bad_value_date"),
+    ],
+)
+def test_a_past_settlement_date_needs_two_parties_and_expires(version: int, other: str, days: int, reason: str) -> None:
+    world = founded(rules_version=version)
+    late = instruct("alice", bonds(), other, trade_day=TODAY - days, settle_day=TODAY - days)
+    assert world.block(world.signed([late], "alice"))[0].reason.title == reason
 
 
 def test_a_value_date_is_not_before_the_trade() -> None:

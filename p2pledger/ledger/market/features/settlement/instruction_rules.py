@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
-from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import has_role, same_party
 from p2pledger.ledger.market.conditions.retired import require_in_window, require_not_retired
@@ -75,7 +75,8 @@ class InstructRule:
 
     who may     anybody; from a venue: a party with the role of venue, in securities that are admitted to it
     signed by   by
-    needs       an unused salt; a counterparty that is not by; a settlement day to come; legs between existing accounts
+    needs       an unused salt; a counterparty that is not by; a settlement day to come, or from rules version 5 on,
+                between two parties, one of the last 20 business days; legs between existing accounts
     changes     the instruction, its legs, its participants, its item in the queue; with all legs there it is accepted,
                 and matched with a waiting instruction of the counterparty, if one says the same; it is rejected if an
                 account in its legs has defaulted in its market
@@ -104,9 +105,12 @@ class InstructRule:
             if same_party(books, operation.by, operation.counterparty):
                 raise Refused(Reason.SELF_TRADE)
         calendar = require_calendar(books, operation.calendar)
-        if operation.settle_day < max(operation.trade_day, calendar.day_of(place.time_ms)):
+        day, today = operation.settle_day, calendar.day_of(place.time_ms)
+        if day < today and _may_be_overdue(operation, calendar, place):
+            day = calendar.business_day_from(today)
+        if operation.settle_day < operation.trade_day or day < today:
             raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, place.time_ms, place.rules_version)
-        day, moved = calendar.moved_on(operation.settle_day)
+        day, moved = calendar.moved_on(day)
         day = settlement_day(calendar, day, place.time_ms, place.rules_version)
         row = InstructionRow(
             operation.by,
@@ -130,6 +134,17 @@ class InstructRule:
             row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
         row = with_due(books, identifier, row, DueKind.INSTRUCTION_EXPIRY, row.expires_ms + 1)
         take_legs(books, place, identifier, row, operation.legs)
+
+
+def _may_be_overdue(operation: Instruct, calendar: CalendarRow, place: BlockContext) -> bool:
+    """Whether an instruction may enter after its settlement date, which it keeps for matching and market claims.
+
+    A venue may not: its instructions need no agreement, and the date decides who is entitled to income.
+    """
+    if not place.has(Gate.PAST_SETTLEMENT_DATES) or operation.origin is not Origin.PARTY or not operation.counterparty:
+        return False
+    day = calendar.moved_on(operation.settle_day)[0]
+    return calendar.is_business_day(day) and place.time_ms <= expiry_ms(calendar, day)
 
 
 class AddLegsRule:
