@@ -85,13 +85,13 @@ async def join(source: NodeProcess, directory: Path, keypair: Keypair) -> str:
     peers = (PeerAddress(source.key.hex(), "127.0.0.1", source.port),)
     config = ServerConfig(directory, "new", peers=peers, from_snapshot=True)
     write_node_directory(config, load_genesis(source.directory), keypair, never_voted=True)
-    wanted = await source.standing()
     async with running(directory) as node:
         if usage_of(directory).first_height == 1:
             return "the new node fetched all blocks instead of the snapshot"
         with trio.move_on_after(_READY_WITHIN_S):
             while True:
-                if (await node.standing()).block == wanted.block:
+                # The source may still be making blocks for scheduled work.
+                if (await node.standing()).block == (await source.standing()).block:
                     return ""
                 await trio.sleep(0.05)
-    return f"the new node did not reach the block of height {wanted.height}"
+    return "the new node did not reach the newest block"
