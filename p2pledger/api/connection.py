@@ -32,7 +32,7 @@ __all__ = ["Connection", "ConnectionLost", "NodeRefused", "Place", "Question", "
 
 _HINTS: Final = {
     "wrong_network": "The node belongs to another network than the genesis",
-    "wrong_genesis": "The node belongs to another network than the genesis",
+    "wrong_genesis": "The end that has not accepted it runs: p2pledger restart accept",
     "stranger": "Use the key of a member of the network",
     "unknown_node": "Is this the genesis of the node's network? Name the key of a node that joined later",
 }
@@ -360,6 +360,7 @@ class Connection:
 async def _session_at(place: Place, genesis: Genesis, local: LocalEnd) -> Session:
     """CannotConnect if nobody is there, NodeRefused if one side does not want the other."""
     validators = {seat.key for seat in genesis.validator_set.members} | {stake.key for stake in genesis.stakes}
+    validators |= {seat.key for restart in genesis.restarts for seat in restart.validators.members}
     is_open = genesis.profile == "public"
 
     def admit(identity: Identity) -> tuple[str, str] | None:

@@ -31,6 +31,7 @@ _COMMANDS: Final = {
         _Entry("cluster", "operating.cluster:app"),
         _Entry("node", "operating.node:app"),
         _Entry("genesis", "operating.genesis:app"),
+        _Entry("restart", "operating.restart:app"),
         _Entry("doctor", "operating.doctor:doctor"),
         _Entry("web", "operating.web:app"),
         _Entry("version", "tree:version"),

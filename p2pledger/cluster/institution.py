@@ -172,6 +172,10 @@ class Institution:
         """Takes the genesis and the addresses. With a newer file of the same network it takes the addresses again."""
         genesis, card = network.genesis, self.card
         if (self.directory / GENESIS_FILE).exists() and (own := load_genesis(self.directory)).hash != genesis.hash:
+            if own.network_id == genesis.network_id:
+                what = "this file and this directory have not accepted the same restarts"
+                hint = "Run 'p2pledger restart accept' first, or get a newer file"
+                raise InvalidInput(what, hint=hint, code="wrong_genesis")
             raise InvalidInput(
                 f"{card.name} has joined network {own.network_id.hex()}, and this is {genesis.network_id.hex()}",
                 hint="Each network needs a directory of its own: p2pledger node init",
@@ -183,7 +187,12 @@ class Institution:
             what = f"this genesis names the keys of {card.name}, and comes without the founders' signatures"
             raise InvalidInput(what, hint="Get the file of 'p2pledger genesis assemble'", code="signature_missing")
         is_first = not (self.directory / GENESIS_FILE).exists()
-        if is_first and network.founding is not None and founders & {card.member_key, card.node_key}:
+        if (
+            is_first
+            and not genesis.restarts
+            and network.founding is not None
+            and founders & {card.member_key, card.node_key}
+        ):
             # Whoever assembled the file could have added nodes. A founder begins with those that all have signed.
             network = NetworkFile.founded(network.founding, network.signatures)
         for register in genesis.registers:

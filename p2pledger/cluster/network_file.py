@@ -84,10 +84,11 @@ class NetworkFile:
         agreed = {card.contact for card in self.founding.validators} if self.founding else set()
         for contact in self.nodes:
             is_of_cluster = self.founding is None and not contact.time_ms and not contact.signature
-            if not (contact in agreed or is_of_cluster or contact.is_signed(self.genesis.network_id)):
+            is_of_restart = any(each.validators.signer_of(contact.key) is not None for each in self.genesis.restarts)
+            if not (contact in agreed or is_of_cluster or is_of_restart or contact.is_signed(self.genesis.network_id)):
                 raise ValueError(f"the address of {contact.name} is not the one that it signed")
         if self.founding is not None:
-            if self.founding.genesis.hash != self.genesis.hash:
+            if self.founding.genesis.hash != self.genesis.founding.hash:
                 raise ValueError("its genesis is not the one that the founders signed")
             if missing := self.founding.unsigned(self.signatures):
                 raise ValueError(f"a valid signature is missing from {', '.join(missing)}")

@@ -13,6 +13,7 @@ from p2pledger.data.columns import SCHEMA_VERSION, Row
 from p2pledger.data.export import Manifest, Part, parts_in
 from p2pledger.data.source import Selection, Source
 from p2pledger.data.tables import TABLES, DataTable
+from p2pledger.ledger.finality import Trusted, require_trusted
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import MOST_BLOCK_BATCHES
@@ -49,7 +50,7 @@ def _records(parts: Iterable[Part]) -> Iterator[tuple[str, bytes]]:
 
 
 @contextmanager
-def stored(parts: Iterable[Part], scratch: Path, genesis_hash: bytes | None) -> Iterator[tuple[Genesis, Store]]:
+def stored(parts: Iterable[Part], scratch: Path, genesis_hash: Trusted) -> Iterator[tuple[Genesis, Store]]:
     """The blocks as a node's store in ``scratch``. PeerFault unless they are a chain; nothing else is judged yet."""
     records = _records(parts)
     kind, data = next(records, ("", b""))
@@ -59,9 +60,7 @@ def stored(parts: Iterable[Part], scratch: Path, genesis_hash: bytes | None) -> 
         genesis = Genesis.decode(data)
     except P2PLedgerError as error:
         raise PeerFault("the genesis of the export makes no sense", why=str(error), code="bad_genesis") from None
-    if genesis_hash not in (None, genesis.hash):
-        why = f"its genesis has hash {genesis.hash.hex()}"
-        raise PeerFault("the export is about another network", why=why, code="wrong_genesis")
+    genesis = require_trusted(genesis, genesis_hash, "export")
     with Store.open(scratch, network_id=genesis.network_id, node_key=_NO_KEY, name="export", fresh=True) as store:
         _fill(store, genesis, records)
         yield genesis, store

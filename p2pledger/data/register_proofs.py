@@ -23,7 +23,7 @@ from p2pledger.data.source import Source
 from p2pledger.data.tables import TABLES
 from p2pledger.ledger import proofs
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.finality import MAX_FINALITY_BYTES, FinalityProof, check_finality, turn_of
+from p2pledger.ledger.finality import MAX_FINALITY_BYTES, FinalityProof, Trusted, check_finality, turn_of
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import holder_of
@@ -107,7 +107,7 @@ class _Proved:
         raise PeerFault("a range of rows has no proof", code="bad_proof")
 
 
-def check_proofs(part: Part, genesis_hash: bytes | None) -> tuple[bytes, str]:
+def check_proofs(part: Part, genesis_hash: Trusted) -> tuple[bytes, str]:
     """The hash of the genesis, and what the file is proved to hold. PeerFault where a row is not proved."""
     with proofs_path(part).open("rb") as file:
         records = _records(file)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
@@ -24,10 +24,13 @@ class Chainspec:
     network_id: bytes
     faults: Faults = NO_FAULTS
     profile: str = "consortium"
+    restarted: Genesis | None = field(default=None, repr=False, compare=False)
+    """The genesis, if it has restarts."""
 
     @classmethod
     def of(cls, genesis: Genesis, faults: Faults = NO_FAULTS) -> Chainspec:
-        return cls(genesis.engine, genesis.time_ms, genesis.parameters, genesis.network_id, faults, genesis.profile)
+        constants = genesis.engine, genesis.time_ms, genesis.parameters, genesis.network_id
+        return cls(*constants, faults, genesis.profile, genesis if genesis.restarts else None)
 
     def epoch_of(self, height: int) -> int:
         """The epoch of simplex in which a height lies: epoch e holds the heights e L + 1 .. (e + 1) L."""

@@ -23,6 +23,10 @@ epoch e - 2 or never. If it is absent the set stays. It makes no difference whet
 quorum or from evidence against somebody: both stand in the state that the quorum of e - 1 has signed. Nothing can be
 left out either: an epoch without a turn has no validators, so a set that was replaced cannot pretend that it was not.
 
+A restart that the genesis holds (``primitives/chain/restarts.py``) replaces the validators from its restart block on,
+for the rest of that epoch and all of the next. ``NO_TURN`` may stand for an epoch whose set it fixes. Headers that it
+has abandoned are refused.
+
 What it cannot show: that the keys of old validators were not stolen later. More than two thirds of the keys of a past
 epoch can write another past from there on. Who has been offline for long compares one recent block with somebody
 whom he trusts.
@@ -31,13 +35,14 @@ whom he trusts.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeAlias
 
 from p2pledger import core
 from p2pledger.ledger import proofs
 from p2pledger.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.restarts import Restart
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.codec import Fields, decode, encode
@@ -46,14 +51,19 @@ from p2pledger.primitives.errors import BadConfiguration, PeerFault
 
 __all__ = [
     "MAX_FINALITY_BYTES",
+    "NO_TURN",
     "Finality",
     "FinalityProof",
+    "Trusted",
     "Turn",
     "ValidatorSets",
     "check_finality",
     "check_headers",
     "check_turn",
+    "require_trusted",
+    "restarted_epochs",
     "turn_of",
+    "validators_of",
 ]
 
 MAX_FINALITY_BYTES: Final = 64 * 1024 * 1024
@@ -63,6 +73,9 @@ _MAX_HEADERS: Final = 100_000
 _MAX_HEADER_BYTES: Final = 1_024
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 _MAX_CERTIFICATE_BYTES: Final = 98_304
+
+Trusted: TypeAlias = bytes | Genesis | None
+"""The genesis hash that a verifier knows, or the genesis itself, which also admits files from before a restart."""
 
 
 class ValidatorSets(Protocol):
@@ -101,6 +114,9 @@ class Turn:
     def decode(cls, data: bytes) -> Turn:
         """PeerFault ``malformed`` or ``too_large``."""
         return cls.of(decode(data, limit_bytes=_MAX_TURN_BYTES, what="turn"))
+
+
+NO_TURN: Final = Turn(b"", (), b"")
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,25 +163,43 @@ def turn_of(version: core.Version, headers: Sequence[Header], certificate: Certi
     return Turn(proof, tuple(header.encode() for header in headers), certificate.encode())
 
 
-def check_finality(data: bytes, genesis_hash: bytes | None = None) -> Finality:
+def restarted_epochs(restart: Restart, genesis: Genesis) -> range:
+    """Return the epochs that have no other validators than those of this restart, unless another one follows."""
+    header = restart.header
+    begins_epoch = header.height == _last_height(header.epoch - 1, genesis) + 1
+    return range(header.epoch + (not begins_epoch), header.epoch + 2)
+
+
+def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> Genesis:
+    """Return the genesis by which to judge a file that holds ``genesis``. Raises PeerFault ``wrong_genesis``."""
+    if isinstance(trusted, Genesis) and genesis.hash in trusted.hashes:
+        return trusted
+    known = trusted.hash if isinstance(trusted, Genesis) else trusted
+    if known is None or known == genesis.hash:
+        return genesis
+    what, hint = f"the {kind} is about another network", ""
+    if known in genesis.hashes:
+        what, hint = "the network was restarted, and the genesis here has not accepted that", "p2pledger restart accept"
+    elif known[:8] == genesis.network_id:
+        what, hint = f"the {kind} lacks a restart that is accepted here", "Check it with --directory, not by a hash"
+    why = f"its genesis has hash {genesis.hash.hex()}, not {known.hex()}"
+    raise PeerFault(what, why=why, hint=hint, code="wrong_genesis")
+
+
+def check_finality(data: bytes, genesis_hash: Trusted = None) -> Finality:
     """What a file proves. ``genesis_hash`` is that of the network one knows; None takes the file's word for it.
 
     PeerFault otherwise; its code is one of ``malformed``, ``too_large``, ``unknown_version``, ``bad_genesis``,
     ``wrong_genesis``, ``wrong_engine``, ``wrong_network``, ``broken_chain``, ``closing_block``, ``wrong_epoch``,
     ``wrong_validators``, ``bad_proof``, ``not_final``, ``other_block``, ``wrong_view``, ``duplicate_signer``,
-    ``unknown_signer``, ``too_few_signers``, ``bad_signature`` and ``removed_validator``.
+    ``unknown_signer``, ``too_few_signers``, ``bad_signature``, ``removed_validator`` and ``abandoned_block``.
     """
     proof = FinalityProof.decode(data)
     try:
         genesis = Genesis.decode(proof.genesis)
     except BadConfiguration as error:
         raise PeerFault("the genesis in the file makes no sense", why=str(error), code="bad_genesis") from None
-    if genesis_hash is not None and genesis.hash != genesis_hash:
-        raise PeerFault(
-            "the file is about another network",
-            why=f"its genesis has hash {genesis.hash.hex()}, not {genesis_hash.hex()}",
-            code="wrong_genesis",
-        )
+    genesis = require_trusted(genesis, genesis_hash)
     if genesis.engine != "simplex":
         raise PeerFault(f"under {genesis.engine} nobody signs that a block is final", code="wrong_engine")
     sets = [genesis.validator_set, Validators(1, genesis.validator_set.members)]
@@ -177,17 +211,20 @@ def check_finality(data: bytes, genesis_hash: bytes | None = None) -> Finality:
 def check_turn(turn: Turn, genesis: Genesis, sets: ValidatorSets) -> Validators:
     """The validators of the first epoch that ``sets`` lacks. PeerFault as from ``check_finality``."""
     epoch = len(sets)
+    fixed = [restart.validators for restart in genesis.restarts if epoch in restarted_epochs(restart, genesis)]
+    if fixed and turn == NO_TURN:
+        return Validators(epoch, fixed[-1].members)
     headers = _chain(turn.headers, genesis, sets)
     if headers[0].epoch != epoch - 1:
         raise PeerFault(f"the turn to epoch {epoch} stands on a block of epoch {headers[0].epoch}", code="wrong_epoch")
-    certificate = _certificate(turn.certificate, headers[-1], genesis.network_id, sets)
+    certificate = _certificate(turn.certificate, headers[-1], genesis, sets)
     if certificate.epoch != epoch - 1:
         raise PeerFault(f"the turn to epoch {epoch} is signed by epoch {certificate.epoch}", code="wrong_epoch")
     table, key, row = proofs.verify(headers[0].parent_state_root, turn.proof)
     if table != Table.VALIDATORS or key != validators_key(epoch):
         raise PeerFault(f"the turn to epoch {epoch} proves another row", code="bad_proof")
-    members = sets[epoch - 1].members if row is None else ValidatorsRow.decode(row).members
-    return Validators(epoch, members)
+    members = (validators_of(headers[0], genesis, sets) if row is None else ValidatorsRow.decode(row)).members
+    return Validators(epoch, fixed[-1].members if fixed else members)
 
 
 def check_headers(encoded: tuple[bytes, ...], signed: bytes, genesis: Genesis, sets: ValidatorSets) -> Finality:
@@ -195,14 +232,22 @@ def check_headers(encoded: tuple[bytes, ...], signed: bytes, genesis: Genesis, s
     headers = _chain(encoded, genesis, sets)
     if headers[0].height > _last_height(headers[0].epoch, genesis):
         raise PeerFault("a closing block is no part of the chain", code="closing_block")
-    certificate = _certificate(signed, headers[-1], genesis.network_id, sets)
-    validators = sets[certificate.epoch]
+    certificate = _certificate(signed, headers[-1], genesis, sets)
+    validators = validators_of(headers[-1], genesis, sets)
     names = tuple(validators.members[signer].name for signer in certificate.signers)
     return Finality(genesis.hash, headers[0], headers[-1], names, validators)
 
 
 def _last_height(epoch: int, genesis: Genesis) -> int:
     return (epoch + 1) * genesis.parameters.epoch_blocks
+
+
+def validators_of(header: Header, genesis: Genesis, sets: ValidatorSets) -> Validators:
+    """Return the set of the header's epoch, or that of the restart whose views the header has."""
+    for restart in reversed(genesis.restarts):
+        if header.view >= restart.header.view and header.epoch <= restart.header.epoch + 1:
+            return Validators(header.epoch, restart.validators.members)
+    return sets[header.epoch]
 
 
 def _chain(encoded: tuple[bytes, ...], genesis: Genesis, sets: ValidatorSets) -> tuple[Header, ...]:
@@ -217,6 +262,8 @@ def _chain(encoded: tuple[bytes, ...], genesis: Genesis, sets: ValidatorSets) ->
             raise PeerFault(f"the header of height {header.height} is no child of the one below", code="broken_chain")
         if below is not None and header.view <= below.view:
             raise PeerFault(f"the view of height {header.height} is not after that of its parent", code="broken_chain")
+        if genesis.excludes(header):
+            raise PeerFault(f"a restart has abandoned this block of height {header.height}", code="abandoned_block")
         if header.epoch >= len(sets):
             raise PeerFault(f"nothing shows the validators of epoch {header.epoch}", code="wrong_epoch")
         # Closing blocks stand above the last height of their epoch; the first block of an epoch stands on that height.
@@ -224,7 +271,7 @@ def _chain(encoded: tuple[bytes, ...], genesis: Genesis, sets: ValidatorSets) ->
         follows = below is None or below.epoch == header.epoch
         if header.height < first_height or not (follows or header.height == first_height):
             raise PeerFault(f"height {header.height} is not of epoch {header.epoch}", code="wrong_epoch")
-        if header.validators_hash != sets[header.epoch].hash:
+        if header.validators_hash != validators_of(header, genesis, sets).hash:
             raise PeerFault(
                 f"the header of height {header.height} names other validators than epoch {header.epoch} has",
                 code="wrong_validators",
@@ -232,7 +279,7 @@ def _chain(encoded: tuple[bytes, ...], genesis: Genesis, sets: ValidatorSets) ->
     return headers
 
 
-def _certificate(data: bytes, header: Header, network_id: bytes, sets: ValidatorSets) -> Certificate:
+def _certificate(data: bytes, header: Header, genesis: Genesis, sets: ValidatorSets) -> Certificate:
     """The finalisation of this very block by a quorum of its epoch's validators."""
     _refuse_repeated_signers(data)
     certificate = Certificate.decode(data)
@@ -244,7 +291,7 @@ def _certificate(data: bytes, header: Header, network_id: bytes, sets: Validator
         raise PeerFault("the certificate is of another epoch than the block that it names", code="wrong_epoch")
     if certificate.view != header.view:
         raise PeerFault("the certificate is of another view than the block that it names", code="wrong_view")
-    validators = sets[certificate.epoch]
+    validators, network_id = validators_of(header, genesis, sets), genesis.network_id
     if certificate.signers[-1] >= len(validators):
         raise PeerFault(f"epoch {certificate.epoch} has no validator {certificate.signers[-1]}", code="unknown_signer")
     weight = validators.weight_of(certificate.signers)

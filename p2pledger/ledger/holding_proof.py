@@ -28,7 +28,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from p2pledger.ledger import proofs
-from p2pledger.ledger.finality import MAX_FINALITY_BYTES, Finality, check_finality
+from p2pledger.ledger.finality import MAX_FINALITY_BYTES, Finality, Trusted, check_finality
 from p2pledger.ledger.market.conditions.instruments import InstrumentRow
 from p2pledger.ledger.market.conditions.parties import Owner
 from p2pledger.ledger.tables import Account, AccountFlag, Asset, AssetFlag, Holding, Table, holding_key
@@ -142,7 +142,7 @@ def proved_row(root: bytes, data: bytes, wanted: tuple[int, bytes]) -> bytes | N
     return row
 
 
-def check_holding(data: bytes, genesis_hash: bytes | None = None) -> ProvedHolding:
+def check_holding(data: bytes, genesis_hash: Trusted = None) -> ProvedHolding:
     """What a file proves. ``genesis_hash`` is that of the network one knows; None takes the file's word for it.
 
     PeerFault with one of the codes of ``check_finality``, or ``bad_proof`` where a row does not stand under the root of

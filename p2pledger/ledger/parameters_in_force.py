@@ -141,7 +141,8 @@ def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chain
     if not Gate.VOTED_PARAMETERS.applies(rules_version):
         return spec
     parameters = in_force(state)[0]
-    return Chainspec(spec.engine, spec.genesis_time_ms, parameters, spec.network_id, spec.faults, spec.profile)
+    constants = spec.engine, spec.genesis_time_ms, parameters, spec.network_id
+    return Chainspec(*constants, spec.faults, spec.profile, spec.restarted)
 
 
 def settings(books: Books) -> dict[str, int]:

@@ -14,7 +14,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger import proofs
-from p2pledger.ledger.finality import MAX_FINALITY_BYTES, Finality, FinalityProof, Turn, check_finality
+from p2pledger.ledger.finality import MAX_FINALITY_BYTES, Finality, FinalityProof, Trusted, Turn, check_finality
 from p2pledger.ledger.market.features.retention.rows import RetiredRoot
 from p2pledger.ledger.marks import is_record, name_of
 from p2pledger.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, Table
@@ -52,7 +52,7 @@ def is_record_proof(data: bytes) -> bool:
     return data.startswith(_START)
 
 
-def check_record(data: bytes, genesis_hash: bytes | None = None) -> ProvedRecord:
+def check_record(data: bytes, genesis_hash: Trusted = None) -> ProvedRecord:
     """Return what a file proves. With ``genesis_hash`` None, the file's own genesis is trusted.
 
     Raises PeerFault with a code of ``check_finality``, or ``bad_proof`` or ``wrong_subject``.

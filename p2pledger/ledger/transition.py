@@ -66,6 +66,7 @@ from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.parameters_in_force import capacity_terms, spec_in_force
 from p2pledger.ledger.receipts import Receipt
+from p2pledger.ledger.restarts import execute_restart
 from p2pledger.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.ledger.rules_in_force import require_known
 from p2pledger.ledger.surcharges import Guarding, Surcharges, guarding_of
@@ -196,6 +197,8 @@ def _execute(
         # An expired transaction is refused by its height alone. Each block forgets more than it adds.
         limit = _MAX_FORGOTTEN + sum(batch.count for batch in batches) if place.has(Gate.PAGED_EXPIRY) else None
         branch.delete_below(Table.REPLAY, place.height.to_bytes(8, "big"), limit)
+        if spec.restarted is not None and (restart := spec.restarted.restart_at(header.height)):
+            execute_restart(parent, branch, restart, spec.restarted)
         due = run_due(branch, place, in_bulk=in_bulk)
         faults = _Faults([*due.faults], in_bulk and is_compiled(branch))
         all_codes: list[bytes] = []

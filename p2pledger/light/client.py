@@ -141,15 +141,20 @@ class LightClient:
                 raise PeerFault("it is damaged, or another kind of file")
             values = decode(data[:-8], limit_bytes=_MOST_FILE_BYTES, what="light state")
             fields = Fields(values, what="light state", count=5, version=_FORMAT)
-            if fields.binary("genesis", 32) != genesis.hash:
-                raise PeerFault("it belongs to another network")
+            if (saved := fields.binary("genesis", 32)) not in genesis.hashes:
+                is_ours = saved[:8] == genesis.network_id
+                raise PeerFault("it has accepted another restart" if is_ours else "it belongs to another network")
             epoch, changes = fields.integer("epoch"), []
             for item in fields.array("changes", most=epoch):
                 change = Fields(item, what="change", count=2)
                 since = change.integer("epoch")
                 changes.append(ValidatorsRow.decode(change.binary("seats")).validators(since))
             self.newest = Header.of(fields.array("header", most=14))
-            self.validators = ValidatorChain(genesis, changes, epoch)
+            if genesis.excludes(self.newest):
+                raise PeerFault(f"it has seen block {self.newest.height} final, which a restart has abandoned")
+            for restart in genesis.restarts[genesis.hashes.index(saved) :]:  # They void the sets that were scheduled.
+                epoch = max(1, min(epoch, restart.header.epoch - 1))
+            self.validators = ValidatorChain(genesis, [each for each in changes if each.epoch <= epoch], epoch)
         except FileNotFoundError:
             pass
         except (OSError, PeerFault) as error:

@@ -181,6 +181,8 @@ class Freshness:
         node = self._node
         if node.genesis.engine != "simplex":
             return node.final_height
+        if node.pending_restart is not None:
+            return node.genesis.restarts[-1].header.height
         # A validator votes to finalise a block that it has not seen, and then does not know its height.
         return U64_MAX if node.simplex.lacks_blocks else max(node.tip.block.height, node.final_height)
 

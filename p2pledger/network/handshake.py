@@ -250,9 +250,8 @@ class Handshake:
                 f"this is network {local.genesis_hash[:8].hex()}, not {hello.network_id.hex()}", code="wrong_network"
             )
         if hello.genesis_hash != local.genesis_hash:
-            raise PeerFault(
-                f"the genesis here is {local.genesis_hash.hex()}, not {hello.genesis_hash.hex()}", code="wrong_genesis"
-            )
+            hashes = f"the genesis here is {local.genesis_hash.hex()}, not {hello.genesis_hash.hex()}"
+            raise PeerFault(f"only one end has accepted a restart of the network: {hashes}", code="wrong_genesis")
         if hello.node_key == local.keypair.public_key and (hello.role == CLIENT) is (local.role == CLIENT):
             raise PeerFault("both ends have the same node key", code="own_key")
         if self._expected_key is not None and hello.node_key != self._expected_key:

@@ -53,6 +53,7 @@ from p2pledger.network.fetch import Fetcher
 from p2pledger.network.freshness import Freshness
 from p2pledger.network.gaps import Gaps
 from p2pledger.network.heaviest import HeaviestTalk
+from p2pledger.network.last_vote import LAST_VOTE, REQUEST, LastVotes
 from p2pledger.network.peer_scores import LIMIT_POINTS, Conduct
 from p2pledger.network.queries import (
     CHECK,
@@ -167,6 +168,7 @@ class Peer:
         discovery: Discovery | None = None,
         routing: Routing | None = None,
         inline_us: int = 0,
+        voted_view: int | None = None,
     ) -> None:
         """NodeStopped if the stored chain cannot be replayed. ``quorum`` and ``faults`` are for tests only.
 
@@ -174,6 +176,7 @@ class Peer:
         everybody. ``discovery``: finds whom to call; without it the shell knows. ``traces``: mark what
         happens to batches and blocks (``tracing.py``). ``routing``: where votes go; None: by the
         distance and number of the validators (``routes.py``). ``inline_us``: see ``Node.inline_us``.
+        ``voted_view``: how far the vote log reaches; with it, the node asks for its last vote (``last_vote.py``).
         """
         self.name = name
         self.genesis = genesis
@@ -209,6 +212,7 @@ class Peer:
         self._talk: Talk = HeaviestTalk(self) if self._routes is None else VotingTalk(self, faults, self._routes)
         self._gaps = Gaps(self, self._talk)
         self.freshness = Freshness(self)
+        self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
 
     # --- what the shell reads -------------------------------------------------------------------------------------
 
@@ -336,6 +340,8 @@ class Peer:
         self.now_ms = now_ms
         if self.node.has_news or self.has_news:
             self.has_news = False
+            if self._last_votes is not None:
+                self._last_votes.look()
             self.obey(self.node.proceed(now_ms))
             self._review_sessions()
             self._fetch_batches()
@@ -391,6 +397,8 @@ class Peer:
             self._relay.opened(session.key, is_dialled=is_dialled)
         node = self.node
         self.send(session, self.standing())
+        if self._last_votes is not None:
+            self._last_votes.opened(session)
         for certificate in node.newest_certificates():
             self.send(session, CertificateMessage(certificate.encode()))
         for held in node.pool.open.values():
@@ -426,6 +434,8 @@ class Peer:
             self._batches.lost(key)
             self._talk.lost(key)
             self.freshness.lost(key)
+            if self._last_votes is not None:
+                self._last_votes.closed(session)
 
     def put(self, *effects: Effect) -> None:
         """For the shell."""
@@ -558,6 +568,8 @@ class Peer:
                 self.obey(self.node.submit(session.number, request, transactions, self.now_ms))
             case Follow(wanted):
                 self.node.follow(session.number, wanted=wanted)
+            case Query() if message.kind == LAST_VOTE and self._last_votes is not None and not session.is_client:
+                self._answer(session, self._last_votes.answer(session, message))
             case Query() if message.kind == CHECK:
                 work = partial(answer_check, message, self.node, session.key, session.identity.name)
                 self._answer(session, or_failed(message, work), overtakes=True)
@@ -620,6 +632,8 @@ class Peer:
                 session.final_height = max(session.final_height, message.final_height)
                 session.head_height, session.head = message.head_height, message.head
                 session.has_spoken = True
+            case Answer() if message.request == REQUEST and self._last_votes is not None:
+                self._last_votes.take(session, message)
             case Answer():
                 if not self.freshness.takes(session, message):
                     self._gaps.take(session, message)
@@ -730,6 +744,8 @@ class Peer:
     def _set_timer(self) -> None:
         times = [self.node.next_timer_ms, self._beat_at_ms, self._batches.next_due_ms, *self._talk.timers_ms()]
         times += self._gaps.due_ms, self.freshness.due_ms
+        if self._last_votes is not None:
+            times.append(self._last_votes.due_ms)
         if self._discovery is not None:
             times.append(self._discovery.due_ms)
         at_ms = min((time_ms for time_ms in times if time_ms is not None), default=None)

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from p2pledger.consensus.simplex import Simplex
 from p2pledger.network.block_exchange import Host
 from p2pledger.network.session import PeerSession
 from p2pledger.node.voting import MANY_VALIDATORS
@@ -74,8 +75,8 @@ class Routes:
         self._node = host.node
         self._routing = routing
         self._leaders_ahead = 1
-        self._epoch: int | None = None
-        """The epoch for which the engine knows the collectors; None after a change of the sessions."""
+        self._engine: Simplex | None = None
+        """The engine that knows the collectors; None after a change of the sessions."""
         self._probe_view = 0
         self._allowance_bytes = 0
         """The bytes of own batches that may be on their way through leaders."""
@@ -85,7 +86,7 @@ class Routes:
 
     def look(self) -> None:
         """Bring the collectors up to date, and send own batches to the next leader."""
-        if self._epoch != self._node.validators.epoch:
+        if self._engine is not self._node.simplex:
             self._choose_collectors()
         if self._node.view >= self._probe_view:
             self._probe_view = self._node.view + _PROBE_VIEWS
@@ -98,18 +99,18 @@ class Routes:
     # --- collectors -------------------------------------------------------------------------------------------------
 
     def opened(self, session: PeerSession) -> None:
-        self._epoch = None
+        self._engine = None
         self._probe(session)
 
     def lost(self) -> None:
-        self._epoch = None
+        self._engine = None
 
     def _can_collect(self, session: PeerSession) -> bool:
         return session.identity.wire_version >= COLLECTING_WIRE_VERSION and not self._host.is_relaying
 
     def _choose_collectors(self) -> None:
         validators = self._node.validators
-        self._epoch = validators.epoch
+        self._engine = self._node.simplex
         able = [session for session in self._host.nodes.values() if self._can_collect(session)]
         seated = [session for session in able if validators.signer_of(session.key) is not None]
         routing = self._routing
@@ -142,7 +143,7 @@ class Routes:
             return
         session.pings_left -= 1
         if self._host.now_ms - pong.sent_ms <= NEAR_MS:
-            session.is_near, session.pings_left, self._epoch = True, 0, None
+            session.is_near, session.pings_left, self._engine = True, 0, None
         elif session.pings_left:
             self._host.send(session, Ping(self._host.now_ms))
 

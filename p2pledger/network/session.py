@@ -7,6 +7,7 @@ from typing import Final
 
 from p2pledger.network.effects import CLIENT, Identity
 from p2pledger.network.rate_limits import Allowance
+from p2pledger.primitives.chain.votes import Vote
 from p2pledger.primitives.hashing import ZERO_HASH
 
 __all__ = ["PeerSession"]
@@ -36,6 +37,8 @@ class PeerSession:
     pings_left: int = 0
     probe_due_ms: int = 0
     """When it may be probed again, if it has not answered the last probe (``freshness.py``)."""
+    last_vote: Vote | None = None
+    """The last vote that it has sent, unchecked (``last_vote.py``)."""
 
     @property
     def key(self) -> bytes:

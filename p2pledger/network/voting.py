@@ -37,6 +37,7 @@ from p2pledger.primitives.chain.messages import (
     WantCertificates,
     WantChain,
 )
+from p2pledger.primitives.chain.restarts import VIEWS_PER_RESTART
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import Faults
@@ -66,10 +67,14 @@ class VotingTalk(Talk):
         match message:
             case VoteMessage(data):
                 ballot = Vote.decode(data)
+                if sender == session.key:
+                    session.last_vote = ballot
                 self._heed_epoch(session, ballot.epoch)
                 self._tell(consensus.VoteArrived(sender, ballot))
             case ProposalMessage(block, vote):
                 proposal = consensus.Proposal(Block.decode(block), Vote.decode(vote))
+                if sender == session.key == proposal.block.header.proposer:
+                    session.last_vote = proposal.vote
                 self._node.out.mark(Stage.ARRIVED, proposal.block.id, len(block), is_block=True)
                 self.show(session, proposal.block)  # Its certificate may have overtaken it.
                 self._tell(consensus.ProposalArrived(sender, proposal))
@@ -126,6 +131,8 @@ class VotingTalk(Talk):
         first = max(1, from_height)
         known = node.epochs.last_height(node.epochs.after(first - 1) + 1)
         last = node.final_height if known is None else min(known, node.final_height)
+        if (restart := node.genesis.restart_above(first - 1)) is not None:
+            last = min(last, restart.base_height)  # The asker has the blocks above it in its genesis.
         limit = min(limit, SYNC_BLOCKS)
         if not self._host.may_ask(session, limit):
             return
@@ -153,17 +160,30 @@ class VotingTalk(Talk):
                 blocks = blocks[:count] + closed[0]
                 proved, certificate = len(blocks), closed[1]
                 break
+        if not proved and restart is not None and first + len(blocks) - 1 == restart.base_height:
+            proved = len(blocks)  # The restart names its base, so that needs no certificate.
         if proved:
             self._host.send(session, Chain(tuple(blocks[:proved]), certificate))
         self._host.send(session, self._host.standing())
 
     def _receive_chain(self, session: PeerSession, datas: tuple[bytes, ...], data: bytes) -> None:
-        """Linked blocks, of which the last must be proved final."""
+        """Linked blocks, of which the last must be proved final, or be the base of a restart."""
         blocks = [Block.decode(block) for block in datas]
-        certificate = self._certificate(data)
         require_linked(blocks)
+        restart = self._node.pending_restart
+        if not data:
+            if not any(blocks[-1].id == each.blocks[0].header.parent for each in self._host.genesis.restarts):
+                raise PeerFault("a piece of the chain has no certificate", code="bad_chain")
+            if restart is not None and blocks[-1].height == restart.base_height:
+                self._take_piece(session, blocks, None)
+            return
+        certificate = self._certificate(data)
         if certificate.kind is not VoteKind.FINALISE or certificate.block != blocks[-1].id:
             raise PeerFault("a piece of the chain is not proved by its certificate", code="bad_chain")
+        if any(self._host.genesis.excludes(block.header) for block in blocks):
+            raise PeerFault("a piece of the chain was abandoned by a restart", code="abandoned_block")
+        if certificate.view // VIEWS_PER_RESTART != self._node.final_block.header.view // VIEWS_PER_RESTART:
+            return  # A restart lies between, so the validators known here cannot judge it.
         validators = self._node.validators_of(certificate.epoch)
         if validators is None:
             return  # Of an epoch whose validators are not known here yet: it may be right.
@@ -171,8 +191,10 @@ class VotingTalk(Talk):
             raise PeerFault("the certificate of a piece of the chain is not valid", code="bad_certificate")
         # Blocks that close an epoch prove the one below them final, and are no part of the chain themselves.
         blocks = [block for block in blocks if not self._closes(block)]
-        if not blocks:
-            return
+        if blocks:
+            self._take_piece(session, blocks, certificate)
+
+    def _take_piece(self, session: PeerSession, blocks: list[Block], certificate: Certificate | None) -> None:
         newest, now_ms = blocks[-1], self._host.now_ms
         session.final_height = max(session.final_height, newest.height)
         self._sync.came(session.key, newest.id, newest.height, now_ms)

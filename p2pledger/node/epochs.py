@@ -3,7 +3,7 @@
 Epoch e holds the heights e L + 1 .. (e + 1) L, with L = ``epoch_blocks``; the genesis belongs to epoch 0. Table
 VALIDATORS has a row for each epoch in which the set changes, and the set of an epoch is that of the newest row up to
 it. A row is written at least one epoch ahead, so the sets of the present epoch and of the next one are known in every
-state.
+state. Only a restart replaces the set within an epoch (``primitives/chain/restarts.py``).
 """
 
 from __future__ import annotations
@@ -56,6 +56,9 @@ class Epochs:
         """Whether a key belongs to a validator of this epoch, the one before, or any that is fixed for later."""
         if self.is_endless:
             return self.genesis.validator_set.signer_of(key) is not None
+        ahead = (restart.validators for restart in self.genesis.restarts if restart.header.epoch >= epoch)
+        if any(validators.signer_of(key) is not None for validators in ahead):
+            return True
         rows = self._rows(version)
         earlier = [int.from_bytes(at, "big") for at, _ in rows if int.from_bytes(at, "big") < max(1, epoch)]
         recent = [data for at, data in rows if int.from_bytes(at, "big") >= earlier[-1]]

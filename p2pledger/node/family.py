@@ -37,6 +37,7 @@ from p2pledger.node.rules import Rules
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.restarts import Restart
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import PeerFault
@@ -97,6 +98,8 @@ class Family(Protocol):
     validators: Validators
     """Those of the present epoch."""
     newest_finalisation: Certificate | None
+    pending_restart: Restart | None
+    """The next restart that the node has accepted and not reached. Until then it only fetches final blocks."""
 
     # --- for peers ------------------------------------------------------------------------------------------------
 

@@ -61,6 +61,7 @@ class Heaviest(Family):
         self._chain = home.chain
         self.tip = home.chain.root
         self.validators = home.genesis.validator_set
+        self.pending_restart = None
         self.may_produce = False
         self.newest_finalisation: Certificate | None = None
         self.engine: ChainEngine = make_chain_engine(

@@ -128,6 +128,13 @@ class Intake:
     def start(self) -> None:
         """Sequences only name batches of one maker; the clock makes them grow over restarts without a disk."""
         self._sequence = self._out.now_ms
+        if self._family.pending_restart is not None:
+            # The makers of the other batches may lose their seats. Clients send those transactions again.
+            ordered = {each for one in self._home.genesis.restarts for block in one.blocks for each in block.digests}
+            abandoned = tuple(digest for digest in self.pool.open if digest not in ordered)
+            for digest in abandoned:
+                self.pool.drop(digest)
+            self._out.put(Persist((ForgetRecord(abandoned, 0),)))
 
     def adopt(self, parameters: Parameters, limits: BlockLimits) -> None:
         """Goes by those of the final state. What a batch is judged by is the same in all of them."""
@@ -272,7 +279,7 @@ class Intake:
     @property
     def makes_batches(self) -> bool:
         """Whether others take the batches of this node."""
-        return self.may_make(self._own_key, self._family.validators.epoch)
+        return self._family.pending_restart is None and self.may_make(self._own_key, self._family.validators.epoch)
 
     @property
     def _rules_version(self) -> int:
@@ -373,6 +380,8 @@ class Intake:
         digest = digest or likely_digest(data)
         if digest is None:
             self._out.offend(sender, "malformed_batch", "a batch has not the form of one")
+        elif self._family.pending_restart is not None and not wanted:
+            pass  # The state here does not know the makers yet.
         elif not self._is_held(digest) and digest not in self._checking and self._is_new(digest, wanted=wanted):
             self._check(digest, data, sender, wanted=wanted)
 

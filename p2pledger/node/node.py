@@ -60,6 +60,7 @@ from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord, Record
+from p2pledger.primitives.chain.restarts import Restart
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.votes import Certificate
@@ -200,6 +201,11 @@ class Node:
         return self._family.may_produce
 
     @property
+    def pending_restart(self) -> Restart | None:
+        """The next restart that this node has accepted and not reached."""
+        return self._family.pending_restart
+
+    @property
     def takes_submissions(self) -> bool:
         return not self.is_read_only and self._intake.makes_batches
 
@@ -311,6 +317,18 @@ class Node:
         self._family.may_produce = True
         return self.out.take()
 
+    def withhold_votes(self) -> None:
+        """Sign no vote until ``release_votes``. (Simplex only.)"""
+        assert isinstance(self._family, Voting)
+        self._family.withhold_votes(withholds=True)
+
+    def release_votes(self, now_ms: int) -> list[NodeEffect]:
+        assert isinstance(self._family, Voting)
+        self._begin(now_ms)
+        self._family.withhold_votes(withholds=False)
+        self.tell_engine(consensus.WorkChanged(self._has_work))
+        return self.out.take()
+
     def tick(self, now_ms: int) -> list[NodeEffect]:
         """The time of ``next_timer_ms`` has come, or some other."""
         self._begin(now_ms)
@@ -325,6 +343,8 @@ class Node:
     def engine_input(self, event: consensus.Input, now_ms: int) -> list[NodeEffect]:
         """Something for the engine from a peer: a proposal, vote, certificate, block, or a wish for certificates."""
         self.out.now_ms = now_ms
+        if self._family.pending_restart is not None:
+            return []
         match event:
             case consensus.BlockArrived(block, sender):
                 self._family.came((block,), sender)
@@ -336,7 +356,7 @@ class Node:
         return self.out.take()
 
     def chain_arrived(
-        self, blocks: list[Block], certificate: Certificate, sender: bytes, now_ms: int
+        self, blocks: list[Block], certificate: Certificate | None, sender: bytes, now_ms: int
     ) -> list[NodeEffect]:
         """Final blocks from a peer: linked to our root, up to one that the finalisation proves. The peer checked that.
 
@@ -344,6 +364,12 @@ class Node:
         """
         self._begin(now_ms)
         self._turns.fetched = certificate
+        self._take_as_final(blocks)
+        if certificate is not None:  # Else the blocks end with the base of a restart.
+            self.tell_engine(consensus.CertificateArrived(sender, certificate))
+        return self.out.take()
+
+    def _take_as_final(self, blocks: Sequence[Block]) -> None:
         records: list[Record] = []
         for block in blocks:
             entry = self.chain.add(block)
@@ -356,8 +382,6 @@ class Node:
         if records:
             # The engine stores what comes to it; these may be final before it has seen them.
             self.out.put(Persist(tuple(records)))
-        self.tell_engine(consensus.CertificateArrived(sender, certificate))
-        return self.out.take()
 
     def submit(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[NodeEffect]:
         """Signed transactions from a client's session. The answer, ``Admitted``, comes after they were checked."""
@@ -398,6 +422,7 @@ class Node:
         while moving:
             self.out.run_inline_jobs()
             moving = self._intake.close_batches()
+            self._try_restart()
             self._try_execute()
             moving |= self.out.run_inline_jobs()
             moving |= self._try_finalise()
@@ -566,6 +591,15 @@ class Node:
             self.out.log("warning", "reorganisation", *fields, ("reason", reason))
         self.out.extend(self._followers.moved(left, joined, entry))
 
+    def _try_restart(self) -> None:
+        """Take the blocks of an accepted restart as final, once the chain has reached its base."""
+        restart = self._family.pending_restart
+        if restart is None or self.final_height < restart.base_height:
+            return
+        entry = self.chain.get(restart.header.id)
+        if entry is None or not entry.final:
+            self._take_as_final(restart.blocks)
+
     def _try_finalise(self) -> bool:
         entry = self.chain.next_final()
         if entry is None:
@@ -584,6 +618,7 @@ class Node:
         self._followers.final(entry)
         self._family.finalised(entry)
         turns = self._turns.records(block.header, self.certified[0].version)
+        turns += self._turns.restart_records(self.genesis, block.height)
         ref = consensus.BlockRef.of(block.header)
         if ref.height > self._family.engine.final.height:
             self.tell_engine(consensus.FinalReached(ref))
@@ -609,7 +644,7 @@ class Node:
 
     @property
     def _has_seat(self) -> bool:
-        return self.validators.signer_of(self.keypair.public_key) is not None
+        return self.pending_restart is None and self.validators.signer_of(self.keypair.public_key) is not None
 
     # --- the engine -----------------------------------------------------------------------------------------------
 
@@ -618,6 +653,9 @@ class Node:
             return False
         self._engine_timer_ms = None
         self._build = None
+        if self.genesis.restart_at(self.final_height):  # This engine has no predecessor to inherit from.
+            self._has_work = False
+            self._adopt_parameters()
         self._engine_did(self._family.engine.start(self.out.now_ms))
         return True
 

@@ -158,7 +158,7 @@ class ProposalCounts:
             self._count(header.proposer, _PROPOSED)
             if self._engine != "simplex":
                 self._count_slots(parent, header)
-            elif header.view > parent.block.header.view + 1:
+            elif header.view > parent.block.header.view + 1 and self._family.pending_restart is None:
                 self._count_views(parent.block.header.view + 1, header)
         self._notes = {key: note for key, note in self._notes.items() if key[0] > header.view}
         if self._timeouts or self._alive:

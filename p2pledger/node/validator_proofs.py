@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger import core
-from p2pledger.ledger.finality import turn_of
+from p2pledger.ledger.finality import NO_TURN, restarted_epochs, turn_of
 from p2pledger.node.archive import Archive
 from p2pledger.node.family import Family
 from p2pledger.node.retention import retention_of
 from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import TurnRecord
 from p2pledger.primitives.chain.votes import Certificate
 
@@ -29,6 +30,12 @@ class TurnRecorder:
         self._epoch = 0
         self.fetched: Certificate | None = None
         """The finalisation of the last piece of the chain that a peer has sent."""
+
+    def restart_records(self, genesis: Genesis, height: int) -> tuple[TurnRecord, ...]:
+        """Return the placeholders to store with a restart block. A turn that is stored already stays."""
+        restart = genesis.restart_at(height) if self._is_wanted and genesis.restarts else None
+        epochs = () if restart is None else restarted_epochs(restart, genesis)
+        return tuple(TurnRecord(epoch, NO_TURN.encode()) for epoch in epochs if epoch > 1)
 
     def records(self, header: Header, before: core.Version) -> tuple[TurnRecord, ...]:
         """What to store with a block that has just become final. ``before`` is the state after its parent."""

@@ -13,11 +13,14 @@ What follows from that:
 * **Epochs.** Each has validators and an engine of its own. The next engine begins when the last block of the epoch is
   final and executed here. Blocks may be needed above that one to get it final; they only carry votes, are no part of
   the chain, and vanish. While a change of the validators waits, blocks are made until its epoch is there.
+* **Restarts** (``primitives/chain/restarts.py``). Below an accepted restart the engine signs nothing and hears no peer.
+  The restart block starts a new engine, which gets only the votes and certificates of its own views from the disk.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence, Set
+from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
@@ -29,9 +32,10 @@ from p2pledger.node.effects import Effect, Halt, Stage
 from p2pledger.node.engines import make_simplex
 from p2pledger.node.family import Family, Home
 from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.votes import Certificate, VoteKind
-from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.errors import NodeStopped, PeerFault
 from p2pledger.primitives.faults import Faults
 
 __all__ = ["Voting"]
@@ -58,6 +62,28 @@ class Voting(Family):
         self._tip_ms = 0
         """When it became so."""
         self.may_produce = True
+        self._quorum, self._faults = quorum, faults
+        self._recovery = _since_last_restart(replace(recovery, state=None, batches=()), home.genesis)
+        self._withholds = False
+        self._ended: consensus.EpochEnded | None = None
+        """The epoch is over, and the next engine cannot start yet."""
+        if home.genesis.excludes(home.final_block.header):
+            raise NodeStopped(
+                f"the final block of height {home.final_height} is on a chain that a restart has abandoned",
+                hint="Move chain.db, snapshots and index away (never votes.db), and start the node again",
+                code="abandoned_block",
+            )
+        self._make_engine()
+        self._waits: tuple[core.Version, int, bool] | None = None
+        """For which state and epoch it was found whether a change of the validators waits."""
+
+    def _make_engine(self) -> None:
+        """Make the engine above the final block: at the start, and after each restart block."""
+        home = self._home
+        self.pending_restart = home.genesis.restart_above(home.final_height)
+        recovery = Recovery(may_vote=False)
+        if self.pending_restart is None:
+            recovery, self._recovery = self._recovery, recovery
         self.newest_finalisation = _newest_finalisation(recovery, home.final_block)
         self.validators = home.epochs.validators(home.final_version, home.epochs.after(home.final_height))
         self.engine: Simplex = make_simplex(
@@ -66,13 +92,18 @@ class Voting(Family):
             recovery,
             final=home.final_block.header,
             validators=self.validators,
-            quorum=quorum,
-            faults=faults,
+            quorum=self._quorum,
+            faults=self._faults,
         )
-        self._ended: consensus.EpochEnded | None = None
-        """The epoch is over, and the next engine cannot start yet."""
-        self._waits: tuple[core.Version, int, bool] | None = None
-        """For which state and epoch it was found whether a change of the validators waits."""
+        if self._withholds:
+            self.engine.withhold_votes()
+
+    def withhold_votes(self, *, withholds: bool) -> None:
+        self._withholds = withholds
+        if withholds:
+            self.engine.withhold_votes()
+        else:
+            self.engine.release_votes()
 
     # --- for peers ------------------------------------------------------------------------------------------------
 
@@ -180,6 +211,11 @@ class Voting(Family):
 
     def begin_epoch(self) -> bool:
         home, ended = self._home, self._ended
+        if self.pending_restart is not None and home.final_height == self.pending_restart.header.height:
+            self._ended, self.tip = None, self._chain.root
+            self._make_engine()
+            home.out.log("info", "restarted", ("height", home.final_height), ("validators", len(self.validators)))
+            return True
         if ended is None or home.final_height < ended.block.height or home.rules.stops(self._chain.root):
             return False
         self._ended = None
@@ -197,6 +233,8 @@ class Voting(Family):
         return last_height is not None and height > last_height
 
     def change_waits(self, entry: Entry) -> bool:
+        if self._home.genesis.restarts and self._home.genesis.restart_at(entry.block.height):
+            return True  # Proofs need a finalisation above the restart block.
         version = self._home.final_version if entry.outcome is None else entry.outcome.version
         epoch = self.validators.epoch
         if self._waits is None or self._waits[:2] != (version, epoch):
@@ -213,6 +251,18 @@ class Voting(Family):
                 self._home.tell_engine(consensus.BlockArrived(Block.decode(data)))
             case _:
                 self._home.out.put(effect)
+
+
+def _since_last_restart(recovery: Recovery, genesis: Genesis) -> Recovery:
+    if not genesis.restarts:
+        return recovery
+    view = genesis.restarts[-1].header.view
+    return replace(
+        recovery,
+        votes=tuple(data for data in recovery.votes if Vote.decode(data).view > view),
+        certificates=tuple(data for data in recovery.certificates if Certificate.decode(data).view > view),
+        blocks=tuple(data for data in recovery.blocks if Block.decode(data).header.view > view),
+    )
 
 
 def _newest_finalisation(recovery: Recovery, final: Block) -> Certificate | None:

@@ -29,6 +29,9 @@ __all__ = [
     "PAYLOAD_TAG",
     "POSTED_DRAFT_TAG",
     "PROPOSAL_TAG",
+    "RESTART_REPORT_TAG",
+    "RESTART_SIGN_TAG",
+    "RESTART_TAG",
     "RULES_TAG",
     "SEAL_TAG",
     "SEATS_TAG",
@@ -76,6 +79,9 @@ POSTED_DRAFT_TAG: Final = b"p2pl.pd1"
 KEY_CHECK_TAG: Final = b"p2pl.kc1"
 CONTRACT_TAG: Final = b"p2pl.ct1"
 WEB_TOKEN_TAG: Final = b"p2pl.wt1"
+RESTART_TAG: Final = b"p2pl.rt1"
+RESTART_SIGN_TAG: Final = b"p2pl.rs1"
+RESTART_REPORT_TAG: Final = b"p2pl.rr1"
 
 ZERO_HASH: Final = bytes(32)
 

@@ -8,6 +8,7 @@ network.toml    what lies between the nodes, if config.json names it
 rules.json      the next rules version and who has approved it, if there is one
 contacts.json   where the validators listen; only in the node of an institution
 original, voted_view    tell the files of such a validator from a copy
+ended_chain, later_vote    keep it from voting: after a report for a restart, or a vote that its log lacks
 votes.db-records    the newest votes and blocks; present while the node runs, and after a crash
 scrub.json    the position and the findings of the check for damage
 votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      made by the node

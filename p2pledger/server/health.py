@@ -88,6 +88,8 @@ class Monitor:
     def heard(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
         """A line of the node's log."""
         self.logged[level] += 1
+        if event == "later_vote_known":
+            self._may_vote = self._knows_votes = False
         if event == "session_refused_by_peer" and dict(fields)["code"] in _NOT_ADMITTED:
             self._refused_s = trio.current_time()
 

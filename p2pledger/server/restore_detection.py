@@ -6,6 +6,8 @@ at every start. A rollback of the whole disk preserves them, and is not detected
 ``chown`` and ``chmod`` alter the key's change time just as overwriting it does. ``VIEW_FILE`` tells them apart. It
 holds its own birth time, and is replaced by a new file while the node votes. So a version that was copied back holds
 the birth time of another file. Where the file system keeps no birth times, any change of the key counts as a copy.
+
+What the files cannot show, the peers may (``network/last_vote.py``). ``LATER_VOTE_FILE`` remembers their finding.
 """
 
 from __future__ import annotations
@@ -23,8 +25,10 @@ from p2pledger.storage.tables import VOTES_FILE
 __all__ = [
     "ORIGINAL_FILE",
     "VIEW_FILE",
+    "has_later_vote",
     "is_marked_original",
     "mark_original",
+    "note_later_vote",
     "require_newest_votes",
     "require_original",
 ]
@@ -33,6 +37,8 @@ ORIGINAL_FILE: Final = "original"
 VIEW_FILE: Final = "voted_view"
 """A view (8 bytes) and the file's birth time. Not named after the vote log: a copy of ``votes.db*`` must not bring an
 old one back."""
+LATER_VOTE_FILE: Final = "later_vote"
+"""The public node key of which a peer has shown a vote that the vote log lacks."""
 _AT_FDCWD, _STATX_BTIME = -100, 0x800
 _STATX_BYTES: Final = 256
 _BTIME: Final = slice(80, 92)
@@ -107,6 +113,16 @@ def require_newest_votes(directory: Path, view: int) -> None:
         )
     if view > noted and (directory / ORIGINAL_FILE).exists():
         _note_view(directory, view)
+
+
+def note_later_vote(directory: Path, key: bytes) -> None:
+    """Keep a key from voting at all later starts, when its peers may have forgotten the vote."""
+    write_durably(directory / LATER_VOTE_FILE, key)
+
+
+def has_later_vote(directory: Path, key: bytes) -> bool:
+    path = directory / LATER_VOTE_FILE
+    return path.exists() and path.read_bytes() == key
 
 
 def require_original(directory: Path) -> None:

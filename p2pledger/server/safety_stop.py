@@ -1,6 +1,7 @@
 """Keeps a node stopped after it has seen a fork or a foreign state root, until its operator clears the stop.
 
-A restarted node has forgotten the rival block, so it would go on and report itself healthy.
+A restarted node has forgotten the rival block, so it would go on and report itself healthy. A node that has reported
+for a restart, or accepted one, stays stopped under the old genesis, and nothing clears that.
 """
 
 from __future__ import annotations
@@ -9,11 +10,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.storage.files import remove_durably, write_durably
 from p2pledger.storage.tables import CHAIN_FILE
 
 STOP_FILE: Final = "safety_stop"
+ENDED_FILE: Final = "ended_chain"
+"""The hash of the newest genesis under which this node must not run."""
 _LASTING_CODES: Final = frozenset({"finality_violated", "foreign_state_root"})
 """Other stops recur at each start for as long as their cause lasts."""
 _MAX_BYTES: Final = 4_096
@@ -48,6 +52,24 @@ def stop_in_force(directory: Path) -> str | None:
 
 def clear_stop(directory: Path) -> None:
     remove_durably(directory / STOP_FILE)
+
+
+def end_chain(directory: Path, genesis: Genesis) -> None:
+    """Keep the node from running until its genesis has a further restart. The caller holds the directory."""
+    write_durably(directory / ENDED_FILE, genesis.hash)
+
+
+def require_not_ended(directory: Path, genesis: Genesis) -> None:
+    """Raise BadConfiguration ``restart_pending``. The caller holds the directory."""
+    path = directory / ENDED_FILE
+    if path.exists() and path.read_bytes() not in genesis.hashes[:-1]:
+        raise BadConfiguration(
+            "this node has left its chain for a restart",
+            where=str(directory),
+            why="a further vote could finalise a block that the restart does not keep",
+            hint="When the members have signed: p2pledger restart accept (docs/operating/disaster-recovery.md)",
+            code="restart_pending",
+        )
 
 
 def require_no_stop(directory: Path) -> None:

@@ -19,6 +19,7 @@ from p2pledger import core
 from p2pledger.network.certificates import NodeCertificate
 from p2pledger.network.effects import OBSERVER, VALIDATOR, Dial, Disconnect, Event, IndexListens, RulesRead, Send
 from p2pledger.network.handshake import LocalEnd
+from p2pledger.network.last_vote import LATER_VOTE_KNOWN
 from p2pledger.network.peer import INLINE_US, Peer
 from p2pledger.network.transport import Sessions
 from p2pledger.network.transport.opening import LogLine
@@ -49,11 +50,17 @@ from p2pledger.server.journal import Journal
 from p2pledger.server.operator_services import Attendant
 from p2pledger.server.pruning import Pruner, in_background
 from p2pledger.server.readiness import Readiness
-from p2pledger.server.restore_detection import ORIGINAL_FILE, require_newest_votes, require_original
+from p2pledger.server.restore_detection import (
+    ORIGINAL_FILE,
+    has_later_vote,
+    note_later_vote,
+    require_newest_votes,
+    require_original,
+)
 from p2pledger.server.retention import RetainingArchive
 from p2pledger.server.rules_file import watch_rules_file
 from p2pledger.server.running import MakePeer, PeerFace, RunningServer, Stats
-from p2pledger.server.safety_stop import record_stop, require_no_stop
+from p2pledger.server.safety_stop import record_stop, require_no_stop, require_not_ended
 from p2pledger.server.shaper import Shaper
 from p2pledger.server.snapshots import Schedule, SnapshotWriter, with_snapshot
 from p2pledger.server.timings import TimingsWriter
@@ -376,6 +383,7 @@ async def _opened(
                 traces=config.trace,
                 degree=config.degree,
                 inline_us=INLINE_US,
+                voted_view=store.voted_view(),
                 discovery=None if addresses is None else addresses.discovery,
             )
 
@@ -428,11 +436,13 @@ async def _opened_store(
         )
     )
     try:
+        require_not_ended(config.directory, genesis)
         # From here on the vote log itself remembers; a declaration that outlived it would be a lie one day.
         await trio.to_thread.run_sync(remove_durably, never_voted)
         if store.knows_votes and not config.read_only:
             require_original(config.directory)
             require_newest_votes(config.directory, store.voted_view())
+        _watch_for_later_vote(store, keypair.public_key, journal)
         for note in store.notes:
             journal.write("warning", "store_note", (("sentence", note),))
         yield store
@@ -444,6 +454,22 @@ async def _opened_store(
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(store.close)
         journal.write("info", "ended")
+
+
+def _watch_for_later_vote(store: Store, key: bytes, journal: Journal) -> None:
+    """Treat the vote log as lost once a peer has shown a vote that it lacks, in this run or an earlier one."""
+
+    def heard(level: str, event: str, fields: object) -> None:
+        if event == LATER_VOTE_KNOWN:
+            store.may_vote = store.knows_votes = False
+            with suppress(OSError):  # The node asks again at its next start.
+                note_later_vote(store.directory, key)
+
+    if has_later_vote(store.directory, key):
+        store.may_vote = store.knows_votes = False
+        sentence = "A peer has shown a vote that the vote log lacks: this node observes until it has a new key"
+        journal.write("warning", "store_note", (("sentence", sentence),))
+    journal.listeners.append(heard)
 
 
 def _go_on_from_ledger(clock: Clock, archive: StoreArchive, height: int, journal: Journal) -> None:

@@ -13,6 +13,8 @@ from p2pledger.data.export import Part, parts_in
 from p2pledger.data.formats import FORMATS
 from p2pledger.data.register_proofs import check_proofs, proofs_path
 from p2pledger.data.tables import TABLES
+from p2pledger.ledger.finality import Trusted
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.server.index.past import Past
 from p2pledger.verification.walk import walk
@@ -31,8 +33,8 @@ class ExportAudit:
     """False under engines where no validator signs finality."""
 
 
-def audit_export(out: Path, known: bytes | None) -> ExportAudit:
-    """Checks every file in the folder ``out``. ``known`` is the trusted hash of the genesis, if there is one."""
+def audit_export(out: Path, known: Trusted) -> ExportAudit:
+    """Checks every file in the folder ``out``. ``known`` is the trusted genesis or its hash, if there is one."""
     parts = {
         part.path: (each, part) for each in TABLES.values() for form in FORMATS for part in parts_in(out, each, form)
     }
@@ -40,7 +42,8 @@ def audit_export(out: Path, known: bytes | None) -> ExportAudit:
         hint = "Name the folder that was given to 'p2pledger export --out'"
         raise InvalidInput("there is no export here", where=str(out), hint=hint, code="no_file")
     verdicts: list[dict[str, Any]] = []
-    genesis_hash, past, height, block, is_signed = known, None, 0, b"", True
+    past, height, block, is_signed = None, 0, b"", True
+    genesis_hash = known.hash if isinstance(known, Genesis) else known
     with ExitStack() as stack:
         if ledger := ledger_parts(out):
             past, height = _replay(stack, ledger, known)
@@ -60,7 +63,7 @@ def audit_export(out: Path, known: bytes | None) -> ExportAudit:
                 if past is not None:
                     sentence = check_part(past, height, each, part)
                 elif each.name == "register" and proofs_path(part).exists():
-                    genesis_hash, sentence = check_proofs(part, genesis_hash)
+                    genesis_hash, sentence = check_proofs(part, known or genesis_hash)
                 else:
                     raise PeerFault("the export has neither the table ledger nor proofs of this file", code="no_proof")
                 verdicts.append({"file": str(path), "ok": True, "reason": "", "sentence": sentence})
@@ -69,7 +72,7 @@ def audit_export(out: Path, known: bytes | None) -> ExportAudit:
     return ExportAudit(verdicts, genesis_hash, block, height, is_signed)
 
 
-def _replay(stack: ExitStack, ledger: list[Part], known: bytes | None) -> tuple[Past, int]:
+def _replay(stack: ExitStack, ledger: list[Part], known: Trusted) -> tuple[Past, int]:
     """Validates the exported blocks like a store. Returns their index, and the height up to which they are proved."""
     scratch = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-verify-")))
     with stored(ledger, scratch, known) as (genesis, store):

@@ -112,7 +112,7 @@ def _walk(genesis: Genesis, store: Store, name: str, progress: Callable[[int], N
         for last in walk(genesis, store):
             transactions += len(last.after)
             block_ids.append(last.block.id)
-            if last.certificate is not None:
+            if last.certificate is not None or genesis.restart_at(last.block.height):
                 finalised = last.block.height
             progress(last.block.height)
         height = last.block.height

@@ -86,6 +86,10 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
         try:
             block = Block.decode(stored.data)
             validators = epochs.validators(outcome.version, epochs.after(parent.height))
+            if genesis.excludes(block.header):
+                raise PeerFault("a restart has abandoned it", code="abandoned_block")
+            if (restart := genesis.restart_at(block.height)) is not None:
+                validators = restart.validators
             _check_header(genesis, parent, outcome, block, stored, validators)
             if not may_follow(block.header, parent.header, outcome.version, spec):
                 raise PeerFault(f"rules version {block.header.protocol_version} is not in force", code="bad_block")

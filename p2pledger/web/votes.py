@@ -79,12 +79,13 @@ def steps_of(look: Look, header: Header, batch: int | None = None) -> tuple[Step
 
 
 def votes_of(look: Look, header: Header) -> tuple[VoteLine, ...]:
-    """Empty where a later block made this one final, and under engines without votes."""
+    """Empty where a later block made this one final, a restart has replaced its epoch's set, or nobody votes."""
     data = look.past.finals.certificate(VoteKind.FINALISE, header.id)
     if data is None:
         return ()
     signers = Certificate.decode(data).signers
-    seats = look.read.books.validators_in_force(header.epoch).members
+    validators = look.read.books.validators_in_force(header.epoch)
+    seats = validators.members if validators.hash == header.validators_hash else ()
     return tuple([VoteLine(seat.name, seat.weight, number in signers) for number, seat in enumerate(seats)])
 
 

@@ -125,10 +125,10 @@ def verify(
     \b
     Example: p2pledger audit verify bond.trail --genesis HASH
     """
-    from p2pledger.cli.proofs.verify import known_hash
+    from p2pledger.cli.proofs.verify import known_genesis
     from p2pledger.reports.trail.proof import check_trail, proved_steps
 
-    form, known = one_format(as_json, as_csv), known_hash(genesis, directory)
+    form, known = one_format(as_json, as_csv), known_genesis(genesis, directory)
     if not path.is_file():
         raise InvalidInput(f"{path} is no file", hint="'p2pledger audit trail --proof' writes one", code="no_file")
     with path.open("rb") as file:

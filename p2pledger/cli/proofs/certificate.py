@@ -13,7 +13,7 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit
 
 if TYPE_CHECKING:
-    from p2pledger.ledger.finality import Finality
+    from p2pledger.ledger.finality import Finality, Trusted
 
 __all__ = ["certificate", "check_file", "checked", "export_finality", "read_proof"]  # noqa: F822 (moved)
 
@@ -87,7 +87,7 @@ def checked(path: Path, check: Callable[[bytes], Found], schema: str, as_json: b
         raise SystemExit(1) from None
 
 
-def check_file(path: Path, genesis_hash: bytes | None, *, as_json: bool) -> None:
+def check_file(path: Path, genesis_hash: Trusted, *, as_json: bool) -> None:
     """Prints what a file proves, or the reason why it proves nothing; then the exit code is 1."""
     from p2pledger.ledger.finality import check_finality
 

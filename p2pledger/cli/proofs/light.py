@@ -53,13 +53,14 @@ def header(
     \b
     Example: p2pledger light header --genesis genesis.bin --node 127.0.0.1:7400 --key broker-1.json
     """
+    from p2pledger.ledger.finality import validators_of
     from p2pledger.primitives.text.dates import time_text
 
     async def ask(light: LightClient, client: Client) -> Header:
         return await light.sync(client) if height is None else (await light.header(client, height)).header
 
     light, found = _run(ask, directory, node, genesis, key, state)
-    names = [seat.name for seat in light.validators[found.epoch].members]
+    names = [seat.name for seat in validators_of(found, light.validators.genesis, light.validators).members]
     changes = [each.epoch for each in light.validators.changes[1:] if each.epoch <= found.epoch]
     if as_json:
         values = {"height": found.height, "block": found.id.hex(), "epoch": found.epoch, "time_ms": found.time_ms}

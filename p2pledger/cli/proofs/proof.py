@@ -151,13 +151,13 @@ def verify_proof(
     \b
     Example: p2pledger proof verify holding.proof --amount 500 --genesis HASH
     """
-    from p2pledger.cli.proofs.verify import known_hash
+    from p2pledger.cli.proofs.verify import known_genesis
     from p2pledger.ledger.holding_proof import check_holding
     from p2pledger.ledger.record_proof import check_record, is_record_proof
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import units_of
 
-    known = known_hash(genesis, directory)
+    known = known_genesis(genesis, directory)
     if is_record_proof(read_proof(path)):
         if amount:
             raise InvalidInput(f"{path} proves a record, and no holding", hint="Leave out --amount", code="usage")

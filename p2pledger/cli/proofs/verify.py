@@ -11,6 +11,9 @@ from p2pledger._moved import moved_names
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, emit, say, table
 
+if TYPE_CHECKING:
+    from p2pledger.ledger.finality import Trusted
+
 __all__ = ["doctor", "verify"]  # noqa: F822 (moved)
 
 if not TYPE_CHECKING:
@@ -46,12 +49,12 @@ def verify(
 
         if certificate is not None or node:
             raise InvalidInput("--export goes with neither a node nor --certificate", code="usage")
-        check_export(export, known_hash(genesis_hash, directory), as_json=as_json)
+        check_export(export, known_genesis(genesis_hash, directory), as_json=as_json)
         return
     if certificate is not None:
         from p2pledger.cli.proofs.certificate import check_file
 
-        check_file(certificate, known_hash(genesis_hash, directory), as_json=as_json)
+        check_file(certificate, known_genesis(genesis_hash, directory), as_json=as_json)
         return
     audits, unreadable, findings = audit_directory(directory, node)
     sound = [audit for audit in audits if not audit.findings]
@@ -101,6 +104,14 @@ def verify(
             say(f"  {finding}")
     if findings:
         raise SystemExit(1)
+
+
+def known_genesis(text: str, directory: Path) -> Trusted:
+    """As ``known_hash``, but the directory's genesis itself, by which files from before a restart can be checked."""
+    from p2pledger.cluster.consortium import load_genesis
+    from p2pledger.server.config import GENESIS_FILE
+
+    return load_genesis(directory) if not text and (directory / GENESIS_FILE).is_file() else known_hash(text, directory)
 
 
 def known_hash(text: str, directory: Path) -> bytes | None:

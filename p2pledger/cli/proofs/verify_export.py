@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from p2pledger.cli.output import emit, say, table
 from p2pledger.verification.exports import audit_export
 
+if TYPE_CHECKING:
+    from p2pledger.ledger.finality import Trusted
+
 __all__ = ["check_export"]
 
 
-def check_export(out: Path, known: bytes | None, *, as_json: bool) -> None:
+def check_export(out: Path, known: Trusted, *, as_json: bool) -> None:
     """Prints a verdict for each file. Exit code 1 unless all are proved."""
     found = audit_export(out, known)
     verdicts, genesis_hash, block = found.verdicts, found.genesis_hash, found.block.hex()

@@ -101,6 +101,8 @@ class Simplex(Engine):
         self._may_vote = may_vote
         signer = None if keypair is None or not may_vote else validators.signer_of(keypair.public_key)
         self._signer: int | None = signer
+        self._seat = signer
+        self._withholds = False
         self._own_key = b"" if keypair is None else keypair.public_key
         self._quorum_override = quorum
         self._faults = faults
@@ -219,6 +221,16 @@ class Simplex(Engine):
         """
         self._collectors, self._announces, self._overlaps = keys, announces, overlaps
 
+    def withhold_votes(self) -> None:
+        """[D] Observe until ``release_votes``, also in later epochs."""
+        self._signer, self._withholds = None, True
+
+    def release_votes(self) -> None:
+        """Vote from the next step on, also to finalise the views that were notarised meanwhile."""
+        self._signer, self._withholds = self._seat, False
+        recent = range(max(self._rounds.final_view + 1, self._view - self._window), self._view)
+        self._to_finalise = [view for view in recent if self._rounds.certificate(view, VoteKind.NOTARISE)]
+
     def collector(self, view: int) -> bytes | None:
         """Return the key of a view's leader, unless it cannot collect or is taken for dead."""
         if view < self._collects_from_view:
@@ -265,6 +277,8 @@ class Simplex(Engine):
             quorum=self._quorum_override,
             faults=self._faults,
         )
+        if self._withholds:
+            successor.withhold_votes()
         successor._node_has_work = self._node_has_work
         successor.set_collectors(self._collectors, announces=self._announces, overlaps=self._overlaps)
         successor._waiting = self._early.take()

@@ -7,7 +7,7 @@ It is stored and hashed as canonical MessagePack (docs/reference/protocol/blocks
                [[account, amount], ...], [[account, amount, key], ...]]
 
 Where the first block is executed by later rules than those of version 1, the array has version 2 and the rules version
-at its end.
+at its end. With accepted restarts (``restarts.py``) it is ``[3, bytes(founding genesis), [restart, ...]]``.
 
 Accounts get the identifier of their name; assets and supply come later, by transactions. Native money, in which fees
 are paid and which is staked, is there from the beginning or earned with blocks.
@@ -23,14 +23,15 @@ The *profile* sets admission and fees, and the *engine* selects the producer of 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field, fields
+from dataclasses import field, fields, replace
 from functools import cached_property
 from types import MappingProxyType
 from typing import Final
 
 from p2pledger.primitives.chain.activation import FIRST_RULES, RULES_VERSIONS
-from p2pledger.primitives.chain.blocks import Block, genesis_block
+from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.parameters import OPTIONAL_NAMES, Parameters
+from p2pledger.primitives.chain.restarts import MAX_RESTARTS, Restart
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
@@ -65,6 +66,8 @@ _MAX_NAME_BYTES: Final = 200
 _MAX_FIRST_NAME_BYTES: Final = 64
 """Without ``Gate.LONG_GENESIS_NAMES``."""
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
+_RESTARTED: Final = 3
+"""The version of an encoded genesis with restarts."""
 
 
 def default_engine(profile: str) -> str:
@@ -130,6 +133,8 @@ class Genesis:
     stakes: tuple[Stake, ...] = ()
     rules: int = FIRST_RULES
     """The rules version by which the first block is executed."""
+    restarts: tuple[Restart, ...] = ()
+    """The restarts that the holder of this genesis has accepted, oldest first."""
 
     def check(self) -> Genesis:
         """BadConfiguration, naming the entry, where the genesis contradicts itself."""
@@ -220,7 +225,38 @@ class Genesis:
         """The validators of epoch 0."""
         return Validators.of(0, self.validators)
 
+    @cached_property
+    def founding(self) -> Genesis:
+        """This genesis without its restarts."""
+        return replace(self, restarts=()) if self.restarts else self
+
+    def restarted(self, restart: Restart) -> Genesis:
+        """Return the genesis that accepts one more restart. Raises BadConfiguration ``bad_restart``."""
+        if self.engine != "simplex" or len(self.restarts) >= MAX_RESTARTS:
+            raise BadConfiguration("this network cannot be restarted", code="bad_restart")
+        restart.check(self.hash, len(self.restarts) + 1, self.parameters.epoch_blocks)
+        if self.restarts and restart.base_height < self.restarts[-1].header.height:
+            raise BadConfiguration("a restart begins below the one before it", code="bad_restart")
+        restarted = replace(self, restarts=(*self.restarts, restart))
+        vars(restarted)["founding"] = self.founding  # Its hash is computed once.
+        return restarted
+
+    def restart_above(self, height: int) -> Restart | None:
+        """Return the first restart that a chain of this height has not reached."""
+        return next((restart for restart in self.restarts if restart.header.height > height), None)
+
+    def restart_at(self, height: int) -> Restart | None:
+        """Return the restart whose restart block has this height."""
+        return next((restart for restart in self.restarts if restart.header.height == height), None)
+
+    def excludes(self, header: Header) -> bool:
+        """Return whether a restart has abandoned this block. A closing block is no part of any chain."""
+        is_closing = header.height > (header.epoch + 1) * self.parameters.epoch_blocks
+        return not is_closing and any(restart.excludes(header) for restart in self.restarts)
+
     def encode(self) -> bytes:
+        if self.restarts:
+            return encode((_RESTARTED, self.founding.encode(), [restart.values() for restart in self.restarts]))
         later = Gate.VERSION_IN_GENESIS.applies(self.rules)
         return encode(
             [
@@ -243,6 +279,19 @@ class Genesis:
     def decode(cls, data: bytes) -> Genesis:
         """PeerFault for bad form, BadConfiguration for contradictions."""
         values = decode(data, limit_bytes=_MAX_GENESIS_BYTES, what="genesis")
+        if type(values) is not tuple or values[:1] != (_RESTARTED,) or len(values) != 3:
+            return cls._decode_founding(data, values)
+        entry = Fields(values, what="genesis", count=3, version=_RESTARTED)
+        founding = entry.binary("founding", most=_MAX_GENESIS_BYTES)
+        genesis = cls._decode_founding(founding, decode(founding, limit_bytes=_MAX_GENESIS_BYTES, what="genesis"))
+        for row in entry.array("restarts", most=MAX_RESTARTS):
+            genesis = genesis.restarted(Restart.of(row))
+        if not genesis.restarts:
+            raise PeerFault("the genesis is not written in its one canonical form", code="malformed")
+        return genesis
+
+    @classmethod
+    def _decode_founding(cls, data: bytes, values: object) -> Genesis:
         later = type(values) is tuple and values[:1] == (2,)
         entry = Fields(values, what="genesis", count=12 if later else 11, version=2 if later else 1)
         name, profile, engine = (
@@ -302,7 +351,15 @@ class Genesis:
 
     @cached_property
     def hash(self) -> bytes:
+        """Identifies the network and its accepted restarts. It always begins with the network identifier."""
+        if self.restarts:
+            return self.restarts[-1].genesis_hash
         return tagged_hash(GENESIS_TAG, self.encode())
+
+    @property
+    def hashes(self) -> tuple[bytes, ...]:
+        """The hash at the founding, and after each restart."""
+        return self.founding.hash, *(restart.genesis_hash for restart in self.restarts)
 
     @property
     def network_id(self) -> bytes:
@@ -314,7 +371,7 @@ class Genesis:
         """The block of height 0."""
         return genesis_block(
             network_id=self.network_id,
-            genesis_hash=self.hash,
+            genesis_hash=self.founding.hash,
             time_ms=self.time_ms,
             validators_hash=self.validator_set.hash,
             rules=self.rules,

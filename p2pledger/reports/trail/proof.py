@@ -33,7 +33,7 @@ from typing import IO, Final
 from p2pledger import core
 from p2pledger.ledger import proofs
 from p2pledger.ledger.books import Books, Readable
-from p2pledger.ledger.finality import Finality, FinalityProof, Turn, check_finality, turn_of
+from p2pledger.ledger.finality import Finality, FinalityProof, Trusted, Turn, check_finality, turn_of
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.rule import Refused
@@ -261,7 +261,7 @@ def _step_record(
 # --- checking ---------------------------------------------------------------------------------------------------------
 
 
-def check_trail(file: IO[bytes], genesis_hash: bytes | None = None) -> ProvedTrail:
+def check_trail(file: IO[bytes], genesis_hash: Trusted = None) -> ProvedTrail:
     """What a file proves. ``genesis_hash`` is that of the network one knows; None takes the file's word for it.
 
     PeerFault with a code of ``check_finality``, or ``damaged``, ``bad_proof``, ``bad_signature``, ``missing_row``,

@@ -1,0 +1,269 @@
+"""p2pledger restart: continue a network that has lost its quorum (docs/operating/disaster-recovery.md)."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from p2pledger.cli.operating.genesis import write_new
+from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
+from p2pledger.cli.output import command, emit, listing, say
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm
+
+if TYPE_CHECKING:
+    from p2pledger.cluster.restart_plan import Plan
+    from p2pledger.primitives.chain.genesis import Genesis
+
+app = typer.Typer(help="Restart a network that has lost its quorum.", no_args_is_help=True)
+
+_MAX_NAMES: Final = 40
+
+PlanArgument = Annotated[Path, typer.Argument(help="The restart file.")]
+HashOption = Annotated[
+    str,
+    typer.Option(
+        "--genesis-hash", metavar="HEX", help="The new hash, from a survivor; needed without an up-to-date node."
+    ),
+]
+
+
+@app.command()
+@command
+def report(
+    file: Annotated[Path, typer.Argument(help="The report to write; it must not exist.")],
+    yes: Annotated[bool, typer.Option("--yes", help="Confirm it: there is no way back.")] = False,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Report what a stopped node finalised and voted to finalise. It never runs on the old chain again.
+
+    \b
+    Example: p2pledger restart report Alpha.report --yes -d alpha
+    """
+    from p2pledger.cluster import restarting
+    from p2pledger.cluster.institution import Institution
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.storage.files import write_durably
+
+    institution = Institution.load(directory)
+    restarting.restartable_genesis(directory)
+    if not yes:
+        raise InvalidInput(
+            f"after a report, {institution.card.name} runs again only under a restart",
+            hint="If the lost validators cannot come back with their vote logs, add --yes",
+            code="usage",
+        )
+    _require_new(file)
+    made = restarting.make_report(institution)
+    write_durably(file, restarting.encode_report(made), mode=0o600, fresh=True)
+    if as_json:
+        values = {"file": str(file), "name": made.name, "final_height": made.final_height}
+        emit("p2pledger.restart.report/1", {**values, "knows_votes": made.knows_votes})
+    else:
+        print(f"{file}: {made.name} has final height {made.final_height:,}")
+    if not made.knows_votes:
+        say("warning: the vote log is lost or a copy, so this report gives blocks and does not count as a survivor's")
+    say("next: send it to the survivor with the greatest final height; it holds the transactions of the last blocks")
+
+
+@app.command()
+@command
+def propose(
+    file: Annotated[Path, typer.Argument(help="The restart file to write; it must not exist.")],
+    reports: Annotated[list[Path], typer.Argument(help="The reports of all survivors, this node's included.")],
+    validators: Annotated[
+        list[Path], typer.Option("--validator", metavar="CARD", help="A card of new validators; may be repeated.")
+    ],
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+    accept_risk: AcceptRiskOption = False,
+) -> None:
+    """Choose the last block from the reports, and name all validators that continue from it.
+
+    \b
+    Example: p2pledger restart propose draft.restart *.report --validator cards.toml -d alpha
+    """
+    from p2pledger.cluster import restarting
+    from p2pledger.cluster.cards import cards_in, read_toml
+    from p2pledger.cluster.institution import Institution
+
+    institution, genesis = Institution.load(directory), restarting.restartable_genesis(directory)
+    _require_new(file)
+    cards = [card for path in validators for card in cards_in(read_toml(path, "card"), str(path))]
+    plan = restarting.make_plan(institution, [restarting.load_report(path, genesis) for path in reports], cards)
+    confirm(risks := _risks(plan, genesis), is_accepted=accept_risk)
+    write_new(file, plan.encode())
+    _show(plan, file, risks, as_json)
+    say(f"next: send {file} to all members, and the genesis hash by another way; each runs 'p2pledger restart sign'")
+
+
+@app.command()
+@command
+def show(file: PlanArgument, directory: InstitutionOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
+    """Repeat the choice of the last block, and show the validators and who has signed."""
+    from p2pledger.cluster import restarting
+
+    plan = restarting.load_plan(file)
+    confirm(risks := _risks(plan, restarting.restartable_genesis(directory)), is_accepted=True)
+    _show(plan, file, risks, as_json)
+
+
+@app.command()
+@command
+def sign(
+    file: PlanArgument,
+    out: Annotated[Path | None, typer.Option("--out", help="The file to write; NAME.approval if not given.")] = None,
+    keys: Annotated[
+        list[Path] | None, typer.Option("--key", metavar="FILE", help="Sign with these keys, not the member key.")
+    ] = None,
+    genesis_hash: HashOption = "",
+    replace: Annotated[bool, typer.Option("--replace", help="Sign although a rival restart was signed here.")] = False,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+    accept_risk: AcceptRiskOption = False,
+) -> None:
+    """Check a restart, and sign it with this institution's member key. Nothing is sent.
+
+    \b
+    Example: p2pledger restart sign draft.restart --genesis-hash HASH -d alpha
+    """
+    from p2pledger.cluster import restarting
+    from p2pledger.cluster.institution import Institution
+    from p2pledger.cluster.keyfiles import KeyFile
+
+    plan, institution = restarting.load_plan(file), Institution.load(directory)
+    _require_new(out := out or Path(f"{institution.card.name}.approval"))
+    is_checked = restarting.check(plan, directory, _hash(genesis_hash, directory), institution)
+    confirm(risks := _risks(plan, restarting.restartable_genesis(directory)), is_accepted=accept_risk)
+    keypairs = [KeyFile.load(path).keypair for path in keys or [institution.member_key_file]]
+    restarting.sign(plan, directory, keypairs, out, is_second=replace)
+    _show(plan, out, risks, as_json, state_checked=is_checked)
+    if is_checked:
+        say("the state, the members and the old validators are those of this node")
+    else:
+        say("no node here has the state, so the members and the old validators rest on the genesis hash")
+    say(f"next: send {out} to whoever runs 'p2pledger restart assemble'")
+
+
+@app.command()
+@command
+def assemble(
+    file: PlanArgument,
+    approvals: Annotated[list[Path], typer.Argument(help="The members' signature files.")],
+    out: Annotated[Path, typer.Option("--out", help="The signed restart file to write.")] = Path("signed.restart"),
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Add the members' signatures. More than two thirds of the members must have signed."""
+    from p2pledger.cluster import restarting
+    from p2pledger.ledger.restarts import require_approved
+
+    plan = restarting.assemble(restarting.load_plan(file), approvals)
+    risks = _risks(plan, restarting.restartable_genesis(directory))
+    require_approved(plan.restart, plan.record.members)
+    write_new(out, plan.encode())
+    _show(plan, out, risks, as_json)
+    say(f"next: send {out} to everybody; each runs 'p2pledger restart accept'")
+
+
+@app.command()
+@command
+def accept(
+    file: PlanArgument,
+    genesis_hash: HashOption = "",
+    genesis: Annotated[
+        Path | None, typer.Option("--genesis", metavar="FILE", help="Change only this genesis file, of a program.")
+    ] = None,
+    directory: InstitutionOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+    accept_risk: AcceptRiskOption = False,
+) -> None:
+    """Accept a signed restart. From then on, the old chain is refused here.
+
+    \b
+    Example: p2pledger restart accept signed.restart --genesis-hash HASH -d alpha
+    """
+    from p2pledger.cluster import restarting
+    from p2pledger.cluster.institution import Institution
+    from p2pledger.primitives.errors import InvalidInput
+
+    plan, known = restarting.load_plan(file), _hash(genesis_hash, directory)
+    if genesis is not None and not genesis.is_file():
+        raise InvalidInput("there is no genesis file here", where=str(genesis), code="no_file")
+    confirm(risks := _risks(plan, restarting.restartable_genesis(genesis or directory)), is_accepted=accept_risk)
+    if genesis is None:
+        restarting.accept(plan, Institution.load(directory), known)
+    else:
+        restarting.accept_in_file(plan, genesis, known)
+    _show(plan, file, risks, as_json)
+    say("next: start the node and the programs that use this genesis")
+
+
+def _require_new(path: Path) -> None:
+    from p2pledger.primitives.errors import InvalidInput
+
+    if path.exists():
+        raise InvalidInput(f"{path} exists", hint="Choose another file", code="exists")
+    if not path.parent.is_dir():
+        raise InvalidInput(f"{path.parent} is not a directory", code="no_directory")
+
+
+def _hash(text: str, directory: Path) -> bytes | None:
+    from p2pledger.cli.proofs.verify import known_hash
+
+    return known_hash(text, directory) if text else None
+
+
+def _risks(plan: Plan, genesis: Genesis) -> list[str]:
+    """Repeat the choice, and return what may be lost."""
+    from p2pledger.cluster.restarting import genesis_before
+
+    height = plan.restart.header.height - 1
+    risks = plan.check(genesis_before(plan, genesis)).risks
+    return [f"trades that clients saw final above height {height:,} may be lost: {risk}" for risk in risks]
+
+
+def _show(plan: Plan, file: Path, risks: list[str], as_json: bool, **more: object) -> None:
+    from p2pledger.ledger.restarts import approving_members
+    from p2pledger.primitives.chain.validators import quorum_of
+    from p2pledger.primitives.text.display import visible
+
+    restart, record = plan.restart, plan.record
+    signed, needed = approving_members(restart, record.members), quorum_of(len(record.members))
+    addresses = {contact.key: contact.address for contact in record.contacts}
+    seats = sorted(restart.validators.members, key=lambda seat: seat.name)
+    if as_json:
+        values = {
+            "file": str(file),
+            "genesis_hash": plan.new_hash.hex(),
+            "last_height": restart.header.height - 1,
+            "last_block": restart.header.parent.hex(),
+            "reports": [{"name": each.name, "final_height": each.final_height} for each in record.reports],
+            "risks": risks,
+            "validators": [
+                {"name": seat.name, "key": seat.key.hex(), "weight": seat.weight, "address": addresses[seat.key]}
+                for seat in seats
+            ],
+            "members": list(record.members),
+            "signed": signed,
+            "needed": needed,
+        }
+        emit("p2pledger.restart/1", {**values, **more})
+        return
+    shown = listing(
+        seats,
+        ("validator", lambda seat: seat.name),
+        (">weight", lambda seat: str(seat.weight)),
+        ("address", lambda seat: addresses[seat.key]),
+        ("node key", lambda seat: seat.key.hex()),
+    )
+    reports = ", ".join(f"{each.name} (final height {each.final_height:,})" for each in record.reports)
+    print(f"{shown}\n\nreports       {reports}")
+    print(f"last block    {restart.header.parent.hex()} at height {restart.header.height - 1:,}")
+    print(f"final trades  {'may be lost' if risks else 'are all kept, if the reports are truthful'}")
+    print(f"signed        {len(signed)} of {len(record.members)} members, {needed} needed")
+    if signed and (unsigned := sorted(record.members.keys() - set(signed))):
+        print(f"not signed    {visible(', '.join(unsigned[:_MAX_NAMES]))}{', ...' * (len(unsigned) > _MAX_NAMES)}")
+    print(f"genesis hash  {plan.new_hash.hex()}")

@@ -1,0 +1,207 @@
+"""The restart file that members sign and accept: how it is made from reports, and how each signer checks it.
+
+    plan   = [1, genesis hash, restart, bytes(record)]
+    record = [bytes(base), [report, ...], [[epoch, bytes(row of VALIDATORS)], ...], [[name, policy], ...],
+              [contact, ...]]
+
+The restart block commits to the record. The file holds no transaction and no secret.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from p2pledger.cluster.restart_choice import Choice, Report, choose, path_between, restart_after
+from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.restarts import members_of, require_seatable
+from p2pledger.ledger.tables import ValidatorsRow
+from p2pledger.ledger.transition import Outcome, execute_block
+from p2pledger.node.archive import Archive
+from p2pledger.node.chain import Entry
+from p2pledger.node.epochs import Epochs
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.restarts import Restart
+from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.hashing import RESTART_TAG, tagged_hash
+from p2pledger.primitives.policies import Policy
+from p2pledger.server.anchor import scanned
+from p2pledger.server.contacts import Contact
+
+MAX_PLAN_BYTES: Final = 48 * 2**20
+_MAX_REPORTS: Final = 2_048
+_MAX_MEMBERS: Final = 1_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """The grounds of a restart. ``sets`` are the old validators by epoch; ``contacts`` locate the new ones."""
+
+    base: Block
+    reports: tuple[Report, ...]
+    sets: Mapping[int, Validators]
+    members: Mapping[str, Policy]
+    contacts: tuple[Contact, ...]
+
+    def encode(self) -> bytes:
+        sets = [(epoch, ValidatorsRow(each.members).encode()) for epoch, each in self.sets.items()]
+        members = [(name, policy.values()) for name, policy in self.members.items()]
+        contacts = [replace(contact, time_ms=0, signature=bytes(64)).values() for contact in self.contacts]
+        return encode((self.base.encode(), [report.values() for report in self.reports], sets, members, contacts))
+
+    @property
+    def hash(self) -> bytes:
+        return tagged_hash(RESTART_TAG, self.encode())
+
+    @classmethod
+    def of(cls, values: object) -> Record:
+        fields, sets, members = Fields(values, what="record", count=5), {}, {}
+        base = Block.decode(fields.binary("base"))
+        reports = tuple(map(Report.of, fields.array("reports", most=_MAX_REPORTS)))
+        for row in fields.array("sets", most=_MAX_REPORTS):
+            entry = Fields(row, what="validator set", count=2)
+            epoch = entry.integer("epoch")
+            sets[epoch] = ValidatorsRow.decode(entry.binary("seats")).validators(epoch)
+        for row in fields.array("members", most=_MAX_MEMBERS):
+            entry = Fields(row, what="member", count=2)
+            name = entry.text("name", most=200)
+            members[name] = Policy.decode(entry.array("policy", most=3))
+        contacts = (replace(Contact.decode(row), signature=b"") for row in fields.array("contacts", most=_MAX_REPORTS))
+        return cls(base, reports, sets, members, tuple(contacts))
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """A restart of the genesis with ``genesis_hash``."""
+
+    genesis_hash: bytes
+    restart: Restart
+    record: Record
+
+    @property
+    def new_hash(self) -> bytes:
+        """The genesis hash of all who accept it."""
+        return self.restart.genesis_hash
+
+    def encode(self) -> bytes:
+        return encode((1, self.genesis_hash, self.restart.values(), self.record.encode()))
+
+    @classmethod
+    def decode(cls, data: bytes) -> Plan:
+        """Raises PeerFault or BadConfiguration."""
+        fields = Fields(decode(data, limit_bytes=MAX_PLAN_BYTES, what="restart"), what="restart", count=4, version=1)
+        genesis_hash, restart = fields.binary("genesis", 32), Restart.of(fields.value())
+        record = Record.of(decode(fields.binary("record"), limit_bytes=MAX_PLAN_BYTES, what="record"))
+        if record.hash != restart.record_hash or not restart.commits_to(genesis_hash):
+            raise PeerFault("it was changed after it was proposed", code="bad_restart")
+        return cls(genesis_hash, restart, record)
+
+    def check(self, genesis: Genesis) -> Choice:
+        """Repeat the choice from the reports, which needs no node. Raises PeerFault ``bad_restart`` if it differs."""
+        record, restart = self.record, self.restart
+        genesis.restarted(restart)
+        _require_reports_of(genesis, record.reports)
+        choice = choose(genesis, record.base.header, record.reports, record.sets)
+        if choice.path != restart.blocks[:-1] or restart.blocks[0].header.parent != record.base.id:
+            raise PeerFault("the reports lead to another block than the file names", code="bad_restart")
+        seats = {(seat.key, seat.name) for seat in restart.validators.members}
+        if {(contact.key, contact.name) for contact in record.contacts} != seats:
+            raise PeerFault("the addresses are not those of the new validators", code="bad_restart")
+        return choice
+
+    def check_state(self, genesis: Genesis, archive: Archive, final: Entry) -> bool:
+        """Compare the members, validators and roots with a node's own. Return False if the node is too far behind.
+
+        Raises PeerFault ``bad_restart`` or ``abandoned_block``.
+        """
+        record, restart = self.record, self.restart
+        if genesis.restarted(restart).excludes(final.block.header):
+            raise PeerFault(
+                f"this node holds block {final.block.height} as final, and the restart abandons it",
+                hint="Report from this node and propose again. To give that block up, move chain.db away",
+                code="abandoned_block",
+            )
+        last = restart.blocks[-2] if len(restart.blocks) > 1 else record.base
+        outcome = _outcome_of(genesis, archive, final, last, record.reports)
+        if outcome is None:
+            return False
+        own = restart_after(genesis, restart.blocks[:-1], last.header, outcome, restart.validators.members, record.hash)
+        known = range(record.base.header.epoch, restart.header.epoch + 2)
+        sets = {epoch: Epochs(genesis).validators(outcome.version, epoch) for epoch in record.sets if epoch in known}
+        for what, agrees in (
+            ("state", own.header == restart.header),
+            ("members", members_of(outcome.version, genesis) == record.members),
+            ("validators", sets == record.sets),
+        ):
+            if not agrees:
+                raise PeerFault(f"the file and this node disagree about the {what}", code="bad_restart")
+        require_seatable(outcome.version, restart.validators)
+        return True
+
+
+def propose(
+    genesis: Genesis,
+    archive: Archive,
+    final: Entry,
+    base: Block,
+    reports: Sequence[Report],
+    seats: Sequence[tuple[Validator, Contact]],
+) -> Plan:
+    """Make the plan on a stopped node, from its newest final block and its base. Raises InvalidInput or PeerFault."""
+    assert final.outcome is not None
+    if genesis.restart_above(final.block.height) is not None:
+        hint = "Propose on a node that has run since then"
+        raise InvalidInput("this node has not reached the last restart", hint=hint, code="node_behind")
+    _require_reports_of(genesis, reports)
+    epochs = Epochs(genesis)
+    known = range(base.header.epoch, epochs.after(final.block.height) + 2)
+    sets = {epoch: epochs.validators(final.outcome.version, epoch) for epoch in known}
+    path = choose(genesis, base.header, reports, sets).path
+    last = path[-1] if path else base
+    outcome = _outcome_of(genesis, archive, final, last, reports)
+    if outcome is None:
+        hint = "Propose on another survivor"
+        raise InvalidInput("no report proves the newest final block of this node", hint=hint, code="no_certificate")
+    contacts = tuple(contact for _, contact in seats)
+    record = Record(base, tuple(reports), sets, members_of(outcome.version, genesis), contacts)
+    restart = restart_after(genesis, path, last.header, outcome, [seat for seat, _ in seats], record.hash)
+    require_seatable(outcome.version, restart.validators)
+    return Plan(genesis.hash, restart, record)
+
+
+def _require_reports_of(genesis: Genesis, reports: Sequence[Report]) -> None:
+    for report in reports:
+        if report.genesis_hash != genesis.hash:
+            raise PeerFault(f"the report of {report.name} is about another network or restart", code="wrong_genesis")
+
+
+def _outcome_of(
+    genesis: Genesis, archive: Archive, final: Entry, last: Block, reports: Sequence[Report]
+) -> Outcome | None:
+    """Execute the blocks from a node's newest final one up to ``last``. Return None if one of them is not here."""
+    blocks = {block.id: block for report in reports for block in report.blocks}
+    wanted = last.id
+    while wanted != final.id:  # A node that is a little behind holds the missing blocks as not yet final.
+        if wanted not in blocks and (data := archive.block(wanted)) is not None:
+            blocks[wanted] = Block.decode(data)
+        if wanted not in blocks or blocks[wanted].height <= final.block.height:
+            return None
+        wanted = blocks[wanted].header.parent
+    path, outcome = path_between(final.id, last.id, blocks), final.outcome
+    if path is None or outcome is None:
+        return None
+    sent = {digest: data for report in reports for digest, data in report.batches.items()}
+    for block in path:
+        batches = {digest: archive.batch(digest) or sent.get(digest) for digest in block.digests}
+        if None in batches.values():
+            return None
+        if (block.header.parent_state_root, block.header.parent_receipts_root) != outcome.roots:
+            raise PeerFault(f"block {block.height} does not follow from this node's state", code="foreign_state_root")
+        columns = [scanned(genesis, digest, data) for digest, data in batches.items()]
+        outcome = execute_block(outcome.version, columns, header=block.header, spec=Chainspec.of(genesis))
+    return outcome

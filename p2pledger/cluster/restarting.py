@@ -1,0 +1,274 @@
+"""The steps of a restart by agreement in an institution's directory (docs/operating/disaster-recovery.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger import core
+from p2pledger.cluster.cards import Card, read_small
+from p2pledger.cluster.consortium import load_genesis
+from p2pledger.cluster.institution import NETWORK_JSON, Institution
+from p2pledger.cluster.restart_choice import Report, report_of
+from p2pledger.cluster.restart_plan import Plan, propose
+from p2pledger.ledger.restarts import require_approved
+from p2pledger.node.chain import Entry
+from p2pledger.node.replay import replay
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import BatchRecord
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.keys import Keypair, verify
+from p2pledger.server.anchor import scanned
+from p2pledger.server.archive import StoreArchive, recovery_of
+from p2pledger.server.config import GENESIS_FILE, LOG_FILE, SNAPSHOTS_FOLDER, load_keypair
+from p2pledger.server.contacts import Contacts
+from p2pledger.server.journal import Journal
+from p2pledger.server.restore_detection import has_later_vote, require_newest_votes, require_original
+from p2pledger.server.safety_stop import end_chain, require_no_stop
+from p2pledger.server.signed_files import approvals_of, approvals_text, read_proposal, write_proposal
+from p2pledger.server.snapshots import with_snapshot
+from p2pledger.storage.files import write_durably
+from p2pledger.storage.snapshots import Snapshots
+from p2pledger.storage.store import Store
+from p2pledger.storage.tables import CHAIN_FILE
+
+_MAX_REPORT_BYTES: Final = 2**30
+_SIGNATURE_SCHEMA: Final = "p2pledger.restart.signature/1"
+_SIGNED_FILE: Final = "restart_signed"
+"""In an institution's directory: the old and the new genesis hash of the restart that it signed last."""
+
+
+def restartable_genesis(directory: Path) -> Genesis:
+    """Return the genesis of a directory or file. Raises InvalidInput ``wrong_engine``."""
+    genesis = load_genesis(directory)
+    if genesis.engine != "simplex":
+        why = "its final blocks rest on no votes from which the last one could be told"
+        raise InvalidInput(f"a network under {genesis.engine} cannot be restarted", why=why, code="wrong_engine")
+    return genesis
+
+
+@contextmanager
+def _stopped_store(institution: Institution, genesis: Genesis) -> Iterator[Store]:
+    folder, key = institution.folder, bytes.fromhex(institution.card.node_key)
+    if not (folder / CHAIN_FILE).exists():
+        raise InvalidInput("this node has no blocks", where=str(folder), code="no_store")
+    with _hinting():
+        store = Store.open(folder, network_id=genesis.network_id, node_key=key, name="p2pledger restart", fresh=False)
+    with store:
+        yield store
+
+
+@contextmanager
+def _hinting() -> Iterator[None]:
+    try:
+        yield
+    except P2PLedgerError as error:
+        if error.code == "directory_in_use":
+            error.hint = "Stop the node first"
+        raise
+
+
+def _final_entry(genesis: Genesis, store: Store) -> Entry:
+    snapshots = Snapshots(store.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
+    with closing(Journal(store.directory / LOG_FILE, level="warning")) as journal:
+        recovery = with_snapshot(store, snapshots, recovery_of(store), journal)
+    return replay(genesis, StoreArchive(store), recovery)[0].root
+
+
+def _own_report(institution: Institution, genesis: Genesis, store: Store) -> Report:
+    folder, keypair = institution.folder, load_keypair(institution.folder)
+    require_no_stop(folder)  # After a fork, no argument about quorums holds.
+    knows_votes = store.may_vote and not has_later_vote(folder, keypair.public_key)
+    try:
+        require_original(folder)
+        require_newest_votes(folder, store.voted_view())
+    except BadConfiguration:
+        knows_votes = False
+    recovery = replace(recovery_of(store), may_vote=knows_votes)
+    report = report_of(genesis, keypair, institution.card.name, StoreArchive(store), recovery)
+    end_chain(folder, genesis)
+    return report
+
+
+def make_report(institution: Institution) -> Report:
+    """End a stopped node's part in the present chain for good, and return its report."""
+    genesis = restartable_genesis(institution.directory)
+    with _stopped_store(institution, genesis) as store:
+        return _own_report(institution, genesis, store)
+
+
+def encode_report(report: Report) -> bytes:
+    return encode((1, report.values(), [report.batches[digest] for digest in report.digests]))
+
+
+def load_report(path: Path, genesis: Genesis) -> Report:
+    """Raises BadConfiguration unless the file is a signed report with valid batches."""
+    try:
+        with path.open("rb") as file:
+            if path.stat().st_size > _MAX_REPORT_BYTES:
+                raise PeerFault("it is too large")
+            values = decode(file.read(), limit_bytes=_MAX_REPORT_BYTES, what="report")
+        fields = Fields(values, what="report", count=3, version=1)
+        report = Report.of(fields.value())
+        if report.genesis_hash != genesis.hash:
+            raise PeerFault("it is about another network, or another restart of this one")
+        batches = dict(zip(report.digests, fields.binaries("batches", most=len(report.digests)), strict=True))
+        if not all(each.valid for each in core.verify_all(scanned(genesis, *batch) for batch in batches.items())):
+            raise PeerFault("a batch has a bad signature")
+    except (OSError, ValueError, PeerFault) as error:
+        why = getattr(error, "strerror", "") or str(error)
+        raise BadConfiguration("the report cannot be used", where=str(path), why=why, code="bad_report") from None
+    return replace(report, batches=batches)
+
+
+def load_plan(path: Path) -> Plan:
+    """Raises BadConfiguration."""
+    data = read_small(path, "restart file")
+    try:
+        return Plan.decode(data)
+    except (PeerFault, BadConfiguration) as error:
+        what = "the restart file cannot be used"
+        raise BadConfiguration(what, where=str(path), why=str(error), code="bad_restart") from None
+
+
+def make_plan(institution: Institution, reports: Sequence[Report], cards: Sequence[Card]) -> Plan:
+    """Propose a restart on a survivor. Its store keeps the batches, so that the others can fetch them from it."""
+    genesis = restartable_genesis(institution.directory)
+    own = next((report for report in reports if report.key.hex() == institution.card.node_key), None)
+    if own is None:
+        hint = "Propose on the survivor with the greatest final height, and name its report too"
+        raise InvalidInput(f"the report of {institution.card.name} is missing", hint=hint, code="usage")
+    if len({report.key for report in reports}) < len(reports):
+        raise InvalidInput("two reports are of the same node", code="usage")
+    for card in cards:
+        if not card.is_validator:
+            raise InvalidInput(f"{card.name} is a {card.kind}, not a validator", code="usage")
+    seats = [(Validator(bytes.fromhex(card.node_key), card.weight, card.name), card.contact) for card in cards]
+    sent = {digest: data for report in reports for digest, data in report.batches.items()}
+    with _stopped_store(institution, genesis) as store:
+        plan = propose(genesis, StoreArchive(store), _final_entry(genesis, store), own.blocks[0], reports, seats)
+        missing = {digest for block in plan.restart.blocks for digest in block.digests if store.batch(digest) is None}
+        batches = [scanned(genesis, digest, sent[digest]) for digest in sorted(missing)]
+        store.commit([BatchRecord(each.digest, each.maker, each.sequence, each.data) for each in batches])
+    return plan
+
+
+def genesis_before(plan: Plan, genesis: Genesis) -> Genesis:
+    """Return the genesis that a plan follows: this one, or an earlier one if this one has accepted the plan."""
+    if plan.genesis_hash == genesis.hash:
+        return genesis
+    if plan.new_hash in genesis.hashes:
+        return replace(genesis, restarts=genesis.restarts[: genesis.hashes.index(plan.new_hash) - 1])
+    is_ours = plan.genesis_hash[:8] == genesis.network_id
+    raise InvalidInput(
+        "this restart does not follow the genesis here" if is_ours else "this restart is of another network",
+        why=f"it follows {plan.genesis_hash.hex()}, and the genesis here is {genesis.hash.hex()}",
+        hint="Accept restarts in their order, and only one of two rivals" if is_ours else "",
+        code="wrong_genesis",
+    )
+
+
+def check(plan: Plan, directory: Path, known_hash: bytes | None, institution: Institution | None) -> bool:
+    """Check a plan as far as possible here, and return whether that included the state of an own node.
+
+    Without that state, the members and old validators in the file are taken on trust, so ``known_hash`` must be given.
+    """
+    genesis = restartable_genesis(directory)
+    if genesis_before(plan, genesis) is not genesis:
+        raise InvalidInput("this restart is accepted here already", code="wrong_genesis")
+    _require_hash(plan, known_hash)
+    plan.check(genesis)
+    is_checked = False
+    if institution is not None and institution.card.has_node and (institution.folder / CHAIN_FILE).exists():
+        with _stopped_store(institution, genesis) as store:
+            is_checked = plan.check_state(genesis, StoreArchive(store), _final_entry(genesis, store))
+    if not is_checked and known_hash is None:
+        raise InvalidInput(
+            "no node here has the state against which to check this restart",
+            hint="Ask a survivor that you trust for the new genesis hash, not by the way the file came, and pass it as "
+            "--genesis-hash",
+            code="usage",
+        )
+    return is_checked
+
+
+def _require_hash(plan: Plan, known_hash: bytes | None) -> None:
+    if known_hash not in (None, plan.new_hash):
+        raise InvalidInput(f"this restart has the genesis hash {plan.new_hash.hex()}", code="wrong_genesis")
+
+
+def sign(plan: Plan, directory: Path, keypairs: Sequence[Keypair], out: Path, *, is_second: bool) -> None:
+    """Write the signatures of a checked plan. Two signed rivals could split the network, so ``is_second`` confirms."""
+    known = {key for policy in plan.record.members.values() for key, _ in policy.keys}
+    for keypair in keypairs:
+        if keypair.public_key not in known:
+            raise InvalidInput(f"the key {keypair.public_key.hex()} signs for no member", code="no_key")
+    marker = directory / _SIGNED_FILE
+    before = marker.read_bytes() if marker.exists() else b""
+    if before[:32] == plan.genesis_hash and before[32:] != plan.new_hash and not is_second:
+        raise InvalidInput(
+            f"this member has signed another restart, with the genesis hash {before[32:].hex()}",
+            hint="If all members have given that one up and nobody has accepted it, add --replace",
+            code="already_signed",
+        )
+    write_durably(marker, plan.genesis_hash + plan.new_hash)
+    approvals = {keypair.public_key: keypair.sign(plan.restart.message) for keypair in keypairs}
+    write_proposal(out, {"schema": _SIGNATURE_SCHEMA, "approvals": approvals_text(approvals.items())}, fresh=True)
+
+
+def assemble(plan: Plan, files: Sequence[Path]) -> Plan:
+    """Return the plan with these signatures. Raises InvalidInput for one that was given for another restart."""
+    approvals = dict(plan.restart.approvals)
+
+    def read(values: Any) -> tuple[tuple[bytes, bytes], ...]:
+        return approvals_of(values["approvals"])
+
+    for path in files:
+        for key, signature in read_proposal(path, _SIGNATURE_SCHEMA, read):
+            if not verify(key, signature, plan.restart.message):
+                raise InvalidInput("this signature is for another restart", where=str(path), code="bad_signature")
+            approvals[key] = signature
+    return replace(plan, restart=replace(plan.restart, approvals=tuple(sorted(approvals.items()))))
+
+
+def _accepting(
+    plan: Plan, directory: Path, known_hash: bytes | None, institution: Institution | None
+) -> Genesis | None:
+    """Return the genesis that accepts a plan, or None if the one here does already."""
+    genesis = restartable_genesis(directory)
+    if plan.new_hash in genesis.hashes:
+        _require_hash(plan, known_hash)
+        return None
+    require_approved(plan.restart, plan.record.members)
+    check(plan, directory, known_hash, institution)
+    return genesis.restarted(plan.restart)
+
+
+def accept_in_file(plan: Plan, path: Path, known_hash: bytes | None) -> None:
+    """Accept a restart in the bare genesis file of a program or a light client."""
+    if (genesis := _accepting(plan, path, known_hash, None)) is not None:
+        write_durably(path, genesis.encode())
+
+
+def accept(plan: Plan, institution: Institution, known_hash: bytes | None) -> None:
+    """Accept a restart. After an interruption, calling it again finishes the work."""
+    directory = institution.directory
+    genesis = _accepting(plan, directory, known_hash, institution)
+    if genesis is None:
+        return
+    contacts, height = plan.record.contacts, plan.restart.header.height
+    network = replace(institution.network(), genesis=genesis, nodes=contacts, height=height)
+    with ExitStack() as stack:
+        if institution.card.has_node:
+            with _hinting():
+                stack.enter_context(institution.stopped())
+            end_chain(institution.folder, load_genesis(directory))
+            Contacts.of(contacts, height).save(institution.folder)
+            write_durably(institution.folder / GENESIS_FILE, genesis.encode())
+        write_durably(directory / NETWORK_JSON, network.encode())
+        write_durably(directory / GENESIS_FILE, genesis.encode())

@@ -1,0 +1,281 @@
+"""A restart by agreement among in-process peers: the choice of the last block, and the chain after it."""
+
+from dataclasses import replace
+from itertools import combinations
+
+import pytest
+
+from p2pledger.cluster.restart_choice import Report, report_of
+from p2pledger.cluster.restart_plan import Plan, propose
+from p2pledger.ledger.finality import NO_TURN, FinalityProof, Turn, check_finality, restarted_epochs, turn_of
+from p2pledger.network.peer import Peer
+from p2pledger.node.archive import Recovery
+from p2pledger.node.replay import replay
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Chain
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.records import VoteRecord
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.errors import BadConfiguration, NodeStopped, PeerFault
+from p2pledger.server.contacts import Contact
+from tests.network.small_network import CLIENT_KEY, NODE_KEYS, SmallNetwork, genesis_of
+
+OK = bytes(4)
+
+
+class Survivors(SmallNetwork):
+    """Nodes 0 to 3 are the founders, and 4 and 5 spares. Only nodes with the same genesis hash are connected."""
+
+    @classmethod
+    def founded(cls, epoch_blocks: int = 1_000, rules: int = 5) -> "Survivors":
+        network = cls(replace(genesis_of(4, Parameters(epoch_blocks=epoch_blocks)), rules=rules))
+        network.stop(4, 5)
+        network.found()
+        return network
+
+    @property
+    def size(self) -> int:
+        return 6
+
+    def _make(self, number: int, recovery: Recovery | None = None) -> Peer:
+        return Peer(self.genesis, NODE_KEYS[number], name=f"v{number}", archive=self.disks[number], recovery=recovery)
+
+    def stop(self, *numbers: int) -> None:
+        self.down.update(numbers)
+        for number in numbers:
+            self.crash(number)
+        self.run(5)
+
+    def report(self, number: int) -> Report:
+        disk = self.disks[number]
+        return report_of(self.genesis, NODE_KEYS[number], f"v{number}", disk, disk.recovery())
+
+    def final(self, number: int):
+        return replay(self.genesis, self.disks[number], self.disks[number].recovery())[0].root
+
+    def plan(self, reports: list[Report], seated: tuple[int, ...]) -> Plan:
+        own = max(reports, key=lambda report: report.final_height)
+        number, keys = int(own.name[1:]), {each: NODE_KEYS[each].public_key for each in seated}
+        seats = [(Validator(key, 1, f"v{at}"), Contact(key, f"v{at}", "localhost", 1)) for at, key in keys.items()]
+        plan = propose(self.genesis, self.disks[number], self.final(number), own.blocks[0], reports, seats)
+        for report in reports:
+            self.disks[number].batches |= report.batches
+        approvals = ((CLIENT_KEY.public_key, CLIENT_KEY.sign(plan.restart.message)),)
+        return Plan.decode(replace(plan, restart=replace(plan.restart, approvals=approvals)).encode())
+
+    def recover(self, survivors: tuple[int, ...], seated: tuple[int, ...]) -> Plan:
+        self.stop(*range(6))
+        plan = self.plan([self.report(number) for number in survivors], seated)
+        assert plan.check(self.genesis).risks == ()
+        checked = [plan.check_state(self.genesis, self.disks[number], self.final(number)) for number in survivors]
+        assert any(checked)
+        self.accept(plan, *seated)
+        return plan
+
+    def accept(self, plan: Plan, *numbers: int) -> None:
+        self.genesis = Genesis.decode(self.genesis.restarted(plan.restart).encode())
+        for number in numbers:
+            self.restart(number)
+        self.run(10_000)
+
+    def trade(self, number: int) -> None:
+        self.heard.clear()
+        self.submit(number, self.transfer())
+        self.run(5_000)
+        assert list(self.settled().values()) == [OK]
+        assert len({peer.node.final_block.id for at, peer in enumerate(self.peers) if at not in self.down}) == 1
+        assert self.halted == self.ended == []
+
+    def proof(self, number: int, height: int) -> bytes:
+        disk, genesis, turns = self.disks[number], self.genesis, list[Turn]()
+        blocks = [Block.decode(disk.final_block(at)) for at in range(1, max(disk.finals) + 1)]
+        certified = [block for block in blocks if block.id in disk.finalisations]
+        top = next(block for block in certified if block.height >= height)
+        for epoch in range(2, top.header.epoch + 1):
+            if any(epoch in restarted_epochs(restart, genesis) for restart in genesis.restarts):
+                turns.append(NO_TURN)
+                continue
+            block = next(block for block in certified if block.header.epoch == epoch - 1)
+            before = replay(genesis, disk, Recovery(final_height=block.height - 1))[0].root.outcome.version
+            turns.append(turn_of(before, [block.header], Certificate.decode(disk.finalisations[block.id])))
+        headers = tuple(block.header.encode() for block in blocks[height - 1 : top.height])
+        return FinalityProof(genesis.encode(), tuple(turns), headers, disk.finalisations[top.id]).encode()
+
+
+@pytest.mark.parametrize("epoch_blocks", [5, 6, 1_000])
+def test_whenever_two_of_four_are_lost_every_final_block_stays(epoch_blocks: int) -> None:
+    pairs, beyond_finals = list(combinations(range(4), 2)), 0
+    for step in range(8):
+        network, survivors = Survivors.founded(epoch_blocks), pairs[step % len(pairs)]
+        for number in range(4):
+            network.submit(number, network.transfer())
+        for _ in range(step + 1):  # Up to the next millisecond in which something is sent.
+            sent = network.sent
+            while network.sent == sent:
+                network.run(1)
+        network.down.update(survivors)  # The others still get the votes that are on their way.
+        network.run(50)
+        finals = max((disk.finals for disk in network.disks), key=len).copy()
+        beyond_finals += len(finals) > max(len(network.disks[number].finals) for number in survivors)
+        network.recover(survivors, (*survivors, 4, 5))
+        network.trade(4)
+        assert finals.items() <= network.disks[5].finals.items()
+    assert beyond_finals
+
+
+def voted_by_one() -> tuple[Survivors, Block]:
+    """Node 0 alone of the survivors has voted to finalise a block, which 2 and 3 hold as final."""
+    network = Survivors.founded()
+    while network.peers[0].node.validators.leader(
+        network.peers[0].node.view
+    ) == network.genesis.validator_set.signer_of(NODE_KEYS[1].public_key):
+        network.trade(0)
+    network.stop(1)
+    height, count = network.peers[0].final_height, len(network.disks[0].records)
+    network.submit(2, network.transfer())
+    while not any(
+        isinstance(record, VoteRecord) and record.kind == VoteKind.FINALISE
+        for record in network.disks[0].records[count:]
+    ):
+        network.run(1)
+    network.down.add(0)
+    network.run(50)
+    assert list(network.settled().values())[-1] == OK
+    assert network.heights()[:4] == [height, height, height + 1, height + 1]
+    return network, network.peers[2].node.final_block
+
+
+def test_a_block_that_one_survivor_voted_to_finalise_is_kept() -> None:
+    network, block = voted_by_one()
+    plan = network.recover((0, 1), (0, 1, 4, 5))
+    assert plan.restart.blocks[:-1] == (block,)
+    network.trade(5)
+    assert check_finality(network.proof(1, block.height), plan.new_hash).header == block.header
+
+
+def test_too_few_reports_are_a_risk_and_the_lost_block_is_refused_afterwards() -> None:
+    network, block = voted_by_one()
+    network.stop(*range(6))
+    old_proof, earlier_proof = network.proof(2, block.height), network.proof(2, 1)
+    silent = replace(network.report(0), knows_votes=False)
+    empty = replace(network.report(0), digests=(), batches={})
+    for report, cause in ((silent, "v0 has lost its vote log"), (empty, "v0 is further than the chosen block")):
+        signed = replace(report, signature=NODE_KEYS[0].sign(report.message))
+        [risk] = network.plan([network.report(1), signed], (1, 4)).check(network.genesis).risks
+        assert cause in risk
+    plan = network.plan([network.report(1)], (1, 4, 5))
+    assert plan.check(network.genesis).risks == ("the reports that count weigh 1 of 4 in epoch 0, not 2",)
+    with pytest.raises(PeerFault, match="the restart abandons it"):
+        plan.check_state(network.genesis, network.disks[2], network.final(2))
+
+    old = network.genesis
+    network.accept(plan, 1)
+    with pytest.raises(NodeStopped, match="abandoned"):
+        network.restart(2)
+    network.restart(4)
+    blocks = tuple(network.disks[2].final_block(height) for height in range(1, block.height + 1))
+    network.receive(4, 2, Chain(blocks, network.disks[2].finalisations[block.id]).encode())
+    assert network.ended.pop()[1].code == "abandoned_block"
+    network.restart(5)
+    network.run(10_000)
+    network.trade(4)
+
+    def refusal(proof: bytes, trusted: bytes | Genesis) -> str:
+        with pytest.raises(PeerFault) as fault:
+            check_finality(proof, trusted)
+        return fault.value.code
+
+    assert check_finality(old_proof, old).header == block.header
+    assert check_finality(earlier_proof, network.genesis).header.height == 1
+    assert refusal(old_proof, network.genesis) == "abandoned_block"
+    assert refusal(old_proof, network.genesis.hash) == "wrong_genesis"
+    assert refusal(network.proof(1, 1), old) == "wrong_genesis"
+    relabelled = replace(FinalityProof.decode(old_proof), genesis=network.genesis.encode()).encode()
+    assert refusal(relabelled, network.genesis.hash) == "abandoned_block"
+
+
+@pytest.mark.parametrize(("epoch_blocks", "rules"), [(3, 5), (4, 4), (5, 1), (1_000, 4)])
+def test_a_second_restart_and_a_newcomer_and_proofs_of_every_height(epoch_blocks: int, rules: int) -> None:
+    network = Survivors.founded(epoch_blocks, rules)
+    network.recover((0, 1), (0, 1, 4, 5))
+    network.trade(4)
+    network.recover((1, 4), (1, 3, 4))  # Node 3 comes back with its old files.
+    for _ in range(4):
+        network.trade(3)
+    network.stop(3)
+    for disk in network.disks:  # A base needs no finalisation.
+        disk.finalisations.pop(network.genesis.restarts[0].blocks[0].header.parent, None)
+    network.disks[3].finals.clear()  # It keeps its votes, and fetches all blocks across both restarts.
+    network.restart(3, recovery=Recovery(votes=network.disks[3].recovery().votes))
+    network.run(10_000)
+    network.trade(3)
+    assert {seat.name for seat in network.peers[3].node.validators.members} == {"v1", "v3", "v4"}
+    assert network.peers[3].node.final_block.header.protocol_version == rules
+    for height in range(1, network.peers[1].final_height + 1):
+        assert check_finality(network.proof(1, height), network.genesis.hash).header.height == height
+
+
+def test_a_restart_directly_above_a_restart() -> None:
+    network = Survivors.founded(4)
+    network.stop(*range(6))
+    network.accept(network.plan([network.report(0), network.report(1)], (0, 1, 2, 3)), 0, 1)  # No quorum comes.
+    plan = network.recover((0, 1), (0, 1, 4))
+    assert len(plan.restart.blocks) == 1
+    network.trade(4)
+
+
+def test_a_closing_block_stands_for_the_boundary_block_below_it() -> None:
+    network = Survivors.founded(4)
+    network.stop(*range(6))
+    report, validators = network.report(0), network.genesis.validator_set
+    boundary = report.blocks[-1].header
+    assert boundary.height == 4
+    closing = Block(replace(boundary, height=5, view=boundary.view + 2, parent=boundary.id), ())
+    subject = network.genesis.network_id, 0, closing.header.view, VoteKind.NOTARISE, closing.id
+    votes = {(at := validators.signer_of(key.public_key)): Vote.make(*subject, at, key) for key in NODE_KEYS[:3]}
+    report = replace(
+        report,
+        position=(0, closing.header.view),
+        voted=closing.id,
+        blocks=(*report.blocks, closing),
+        certificates=(*report.certificates, Certificate.of(votes)),
+    )
+    plan = network.plan([replace(report, signature=NODE_KEYS[0].sign(report.message)), network.report(1)], (0, 1))
+    assert (plan.check(network.genesis).risks, plan.restart.header.parent) == ((), boundary.id)
+
+
+def test_signers_and_nodes_refuse_a_false_restart() -> None:
+    network, block = voted_by_one()
+    network.stop(*range(6))
+    genesis, reports = network.genesis, [network.report(0), network.report(1)]
+    plan, without_block = network.plan(reports, (0, 1)), network.plan(reports[1:], (0, 1))
+    with pytest.raises(PeerFault, match="another block"):
+        replace(without_block, record=plan.record).check(genesis)
+    with pytest.raises(PeerFault, match="changed after"):
+        Plan.decode(replace(plan, record=replace(plan.record, members={})).encode())
+    with pytest.raises(PeerFault, match="not signed by its node key"):
+        Report.of(replace(reports[0], position=(0, 1)).values())
+    with pytest.raises(BadConfiguration, match="was changed"):
+        genesis.restarted(replace(plan.restart, blocks=plan.restart.blocks[1:]))
+    with pytest.raises(BadConfiguration, match="cannot be restarted"):
+        genesis_of(engine="poa").restarted(plan.restart)
+
+    # A proposer cannot pass off a block of its own as the base, and a notarisation without a quorum adds no block.
+    invented = Block(replace(block.header, view=99, batches_root=plan.restart.header.batches_root), ())
+    with pytest.raises(PeerFault, match="no report proves"):
+        replace(plan, record=replace(plan.record, base=invented)).check(genesis)
+    certificates = tuple(
+        replace(each, signatures=each.signatures[:2]) if each.block == block.id else each
+        for each in reports[0].certificates
+    )
+    forged = replace(reports[0], certificates=certificates)
+    forged = replace(forged, signature=NODE_KEYS[0].sign(forged.message))
+    assert block not in network.plan([forged, reports[1]], (0, 1)).restart.blocks
+
+    stranger = NODE_KEYS[0]
+    approvals = ((stranger.public_key, stranger.sign(plan.restart.message)), (CLIENT_KEY.public_key, bytes(64)))
+    network.accept(replace(plan, restart=replace(plan.restart, approvals=approvals)), 0)
+    [(_, halt)] = network.halted
+    assert "0 of 4 members have signed the restart, and it needs 3" in halt.sentence
