@@ -9,20 +9,25 @@ import pytest
 from p2pledger.ledger.market.conditions import held, orders
 from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiaries_of, beneficiary_key
 from p2pledger.ledger.market.conditions.omnibus import Seizing
+from p2pledger.ledger.market.features.corporate_actions import record_dates
 from p2pledger.ledger.market.features.orders import limits, shares
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.tables import NOBODY, Holding, Lock
 from p2pledger.primitives.chain.transactions import Issue, Release, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockUnits
 from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from tests.ledger.market import test_servicing as servicing
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import BOND, CASH, account, founded
 from tests.ledger.market.netting import house
 from tests.ledger.market.test_bounded import editing, steps, with_pool  # noqa: F401
+from tests.ledger.market.test_escrow import opening
 from tests.ledger.market.test_order_holds import ACCOUNTS, with_holdings, with_orders
+from tests.ledger.market.trading import TODAY, at
 from tests.ledger.market.walk.episodes import POOL
 from tests.ledger.market.walk.room import SeededDice
 from tests.ledger.market.walk.tally import Tally
@@ -130,6 +135,20 @@ def test_no_share_escapes_an_unfinished_seizure(short_pages, is_order):
     assert left == ([40, 40, 40] if is_order else [50, 50, 40])
 
 
+@pytest.mark.parametrize("is_paged", [False, True])
+def test_income_follows_a_seizure_that_a_record_date_interrupts(monkeypatch, is_paged):
+    monkeypatch.setattr(limits, "MAX_CUSTOMERS_AT_ONCE", 0 if is_paged else 3)
+    monkeypatch.setattr(shares, "SHARE_PAGE", 1)
+    monkeypatch.setattr(record_dates, "MAX_STEPS", 1)
+    world = servicing.market()
+    pool = with_pool(world)
+    servicing.fund(world, servicing.announced(world))
+    world.do(seizure(pool, 350), *REGULATORS, at_ms=at(TODAY + 1) - 1)
+    house.run(world, at(TODAY + 1) + 5_000)
+    assert [allocated(world.books, pool, CASH, each) for each in (BOB, CAROL, DAVE)] == [50 * 15] * 3
+    assert world.free("csdc", CASH) == 350 * 15
+
+
 @pytest.mark.parametrize(("rules_version", "taken"), [(4, 100), (5, 50)])
 def test_units_that_return_are_taken_only_once(rules_version, taken):
     world = founded(rules_version=rules_version)
@@ -170,6 +189,14 @@ def test_a_freeze_is_not_clipped_by_unread_locks():
     assert sum(each.amount for each in held.holds_on(world.books, world.place, BOND, ALICE)) == 1_500
 
 
+def test_two_freezes_do_not_count_the_same_unread_locks():
+    world = with_locks(held.MAX_SPOTS + 100)
+    world.do(escrow := opening(1_000, after_height=1), "alice")
+    world.do(partial(held.MAX_SPOTS + 100, consumes=(Bucket.LOCKED, Bucket.FREE), catches_later=True), *REGULATORS)
+    world.do(partial(100, catches_later=True), *REGULATORS)
+    world.refuse("order_stops", FulfilEscrow(escrow.id), "bob")
+
+
 def test_a_limit_on_spots_frees_no_unit_that_the_holding_needs(monkeypatch):
     """Free units are held at least as without the limit. A spot is released only if other units cover the orders."""
     world = founded()
@@ -177,14 +204,15 @@ def test_a_limit_on_spots_frees_no_unit_that_the_holding_needs(monkeypatch):
         dice = random.Random(seed)
         books = with_holdings(world, dice)
         with_orders(books, dice)
-        names_buckets = [bool(row.consumes) for _, row in books.rows(orders.OrderRow)]
         for owner in ACCOUNTS:
+            over = [books.row(orders.OrderRow, each) for each in orders.orders_over(books, BOND, owner)]
+            names_buckets = any(set(each.consumes) - {Bucket.FREE} and not each.takes for each in over)
             for spot, _ in orders.spots_of(books, BOND, owner):
                 amounts = []
                 for limit in (99, 1):
                     monkeypatch.setattr(held, "MAX_SPOTS", limit)
                     amounts.append(sum(each.amount for each in held.holds_on(books, world.place, BOND, owner, spot)))
-                if all(names_buckets) or (spot == FREE_SPOT and not any(names_buckets)):
+                if spot == FREE_SPOT or names_buckets:
                     assert amounts[1] >= amounts[0], seed
 
 

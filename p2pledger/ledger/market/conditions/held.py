@@ -13,8 +13,9 @@ it names. Therefore:
 The table in ``powers.py`` decides, by bucket, whether a held unit may leave its spot.
 
 A holder can have any number of locks and encumbrances. From rules version 5 on, one evaluation reads ``MAX_SPOTS`` of
-them and the spot in question. The other units count as one last lock for an order that names no buckets, so its
-quantity stays in the holding. An order that names buckets does not count them, and so holds more elsewhere, never less.
+them and the spot in question. The other units count as one last lock, so the quantity stays in the holding, unless a
+prior right takes it. If an order names encumbered buckets, it may need these very units: then no order counts them, and
+each holds more elsewhere, never less.
 """
 
 from __future__ import annotations
@@ -84,15 +85,15 @@ class _Spots:
         self.unread: dict[bytes, int] = {}
         """By account: the encumbered units beyond the limit."""
 
-    def reached(self, order: OrderRow, account: bytes, bucket: Bucket) -> list[tuple[Spot, int]]:
-        """Return the spots of a bucket that an order reaches, by reference, with their amounts."""
+    def reached(self, account: bytes, bucket: Bucket, *, counts_unread: bool) -> list[tuple[Spot, int]]:
+        """Return the spots of a bucket by reference, with their amounts."""
         if bucket is Bucket.FREE:
             free = self._books.holding(self._asset, account).free
             return [(FREE_SPOT, free)] if free else []
         if account not in self._read:
             self._read[account] = self._look(account)
         spots = self._read[account].get(bucket, [])
-        if bucket is Bucket.LOCKED and not order.consumes and account in self.unread:
+        if bucket is Bucket.LOCKED and counts_unread and account in self.unread:
             return [*spots, (_UNREAD_SPOT, self.unread[account])]
         return spots
 
@@ -112,6 +113,11 @@ class _Spots:
         for spot, amount in spots.items():
             by_bucket.setdefault(spot.bucket, []).append((spot, amount))
         return by_bucket
+
+
+def _names_encumbrances(order: OrderRow) -> bool:
+    """Return whether an order holds encumbered units by named buckets."""
+    return not order.takes and any(bucket is not Bucket.FREE for bucket in order.consumes)
 
 
 def _spot_limit(place: BlockContext) -> int | None:
@@ -140,11 +146,11 @@ def parts_to_hold(
         held[account, item.spot] += item.amount
     parts, left = dict.fromkeys(accounts, 0), order.quantity
     for counts_held, bucket, account in product((False, True), order.buckets, accounts):
-        for spot, amount in spots.reached(order, account, bucket) if left else ():
+        for spot, amount in spots.reached(account, bucket, counts_unread=not order.consumes) if left else ():
             part = min(left, held[account, spot] if counts_held else amount - held[account, spot])
             parts[account] += part
             left -= part
-    if left and order.consumes and set(order.consumes) != {Bucket.FREE} and spots.unread.keys() & parts.keys():
+    if left and _names_encumbrances(order) and spots.unread.keys() & parts.keys():
         raise Refused(Reason.ORDER_TOO_WIDE, rule=f"over {MAX_SPOTS} locks and encumbrances: name no buckets")
     return {account: part for account, part in parts.items() if part}
 
@@ -188,7 +194,9 @@ def _serve(
                 left_asked = None if left_asked is None else left_asked - part
         return part
 
-    for hold in sorted(_holds(books, place, over, tuple(accounts)), key=lambda hold: hold.turn):
+    holds = sorted(_holds(books, place, over, tuple(accounts)), key=lambda hold: hold.turn)
+    counts_unread = not any(_names_encumbrances(hold.order) for hold in holds)
+    for hold in holds:
         if left_asked == 0:
             break
         wanted = hold.quantity
@@ -211,7 +219,7 @@ def _serve(
                 break
             if (each, bucket) in exhausted:
                 continue
-            for spot, amount in spots.reached(hold.order, each, bucket):
+            for spot, amount in spots.reached(each, bucket, counts_unread=counts_unread):
                 wanted -= hold_in(hold, each, spot, amount, wanted, TABLE[bucket, power])
                 if not wanted or left_asked == 0:
                     break

@@ -18,22 +18,25 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.ledger.market.features.netting.closing import finish_pay_outs, pay_out_before_record_days
+from p2pledger.ledger.market.features.orders.shares import finish_seizures
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind, schedule
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 MAX_STEPS: Final = 1_024
-"""The netting pay-outs and open corporate actions that one block handles for record dates."""
+"""The budget of one block for each of the netting pay-outs, seizures and corporate actions at record dates."""
 
 
 def end_record_dates(books: Books, place: BlockContext) -> None:
-    """Complete the netting pay-outs of the assets whose record date has passed, and end these record dates."""
+    """End the record dates that have passed, after the netting pay-outs and seizures that began before them."""
     if books.is_empty(RecordDay.table):  # Every block comes here, and one scan is cheaper than three.
         return
     if not place.has(Gate.PAGED_RECORD_DATES):
         pay_out_before_record_days(books, place)
         end_record_days(books, place)
-    elif not is_record_date_overdue(books, place) or finish_pay_outs(books, place, MAX_STEPS):
+    elif not is_record_date_overdue(books, place) or (
+        finish_pay_outs(books, place, MAX_STEPS) and finish_seizures(books, place, MAX_STEPS)
+    ):
         end_record_days(books, place, MAX_STEPS)
 
 

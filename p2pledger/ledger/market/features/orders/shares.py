@@ -3,6 +3,7 @@
 The order is executed at once, and can no longer be lifted. The house's units go first. A scheduled task then moves each
 customer's part to the target together with the change of its share, so shares and holder counts are right after every
 step. The task precedes all others and transactions that change a share wait, so the proportions stay as they were.
+Record dates wait too, so the income goes to the target.
 
 Largest remainders need all shares at once. Here the running sum is rounded down instead: the parts add up to the loss,
 and each differs from its exact value by less than one unit.
@@ -17,7 +18,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
 from p2pledger.ledger.market.conditions.omnibus import Seizing, reallocate, seizing_id
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.ledger.market.holdings.due import Due, DueKind, due_key, schedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext
@@ -26,6 +27,7 @@ from p2pledger.primitives.market.orders import Order
 
 SHARE_PAGE: Final = 128
 _PAGE_COST: Final = 32
+_TASKS: Final = due_key(0, DueKind.SEIZE_SHARES, bytes(32))[:-32]
 
 
 def begin_seizing(books: Books, account: bytes, asset: bytes, target: bytes, loss: int) -> None:
@@ -36,6 +38,16 @@ def _continue(books: Books, row: Seizing) -> None:
     reference = seizing_id(row.account, row.asset)
     books.put(Seizing, Seizing.key(reference), row)
     schedule(books, 0, DueKind.SEIZE_SHARES, reference)
+
+
+def finish_seizures(books: Books, place: BlockContext, budget: int) -> bool:
+    """Run the queued tasks of seizures, because a record date has passed. Return whether none is left."""
+    while task := next((key for key, _ in books.rows(Due, _TASKS)), None):
+        if budget <= 0:
+            return False
+        books.put(Due, task, None)
+        budget -= seize_shares(books, place, task[-32:])
+    return True
 
 
 def seize_shares(books: Books, place: BlockContext, reference: bytes) -> int:
