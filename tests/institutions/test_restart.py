@@ -14,6 +14,8 @@ import p2pledger
 from p2pledger import sync
 from p2pledger.cluster.consortium import load_genesis
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.server.config import load_keypair
+from p2pledger.server.restore_detection import has_later_vote
 from p2pledger.storage.store import Store
 from p2pledger.verification.walk import walk
 from tests.institutions.market import PATIENCE_S, Market, ok
@@ -186,6 +188,7 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
     assert {(outcome.height, outcome.id) for outcome in final} <= settled
 
     # A node starts from a snapshot.
+    older = shutil.copytree(market.folder("Delta"), home / "older")
     for path in market.folder("Delta").glob("chain.db*"):
         path.unlink()
     market.set("Delta", from_snapshot=True)
@@ -195,6 +198,17 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
     assert market.at("Gamma", "node", "invite", "invitation.json")["genesis_hash"] == genesis_hash
     market.init("Newcomer", "--kind", "reader")
     market.at("Newcomer", "node", "join", "invitation.json", "--genesis-hash", genesis_hash)
+
+    # Its disk is rolled back, which only its peers can tell.
+    market.stop("Gamma")  # So the next block needs its votes.
+    market.at("Beta", "tx", "transfer", "Beta", "Alpha", CASH, 1)
+    market.stop("Delta")
+    shutil.rmtree(folder := market.folder("Delta"))
+    older.rename(folder)
+    assert market.tried("Delta", "node", "moved").code == 0
+    market.start("Delta")
+    eventually(lambda: "observing" in market.tried("Delta", "node", "status").data)
+    assert has_later_vote(folder, load_keypair(folder).public_key)
 
 
 def test_other_engines_are_refused(market: Market) -> None:
