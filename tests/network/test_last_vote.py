@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.network.effects import SessionOpened
 from p2pledger.network.last_vote import LATER_VOTE_KNOWN, REQUEST
 from p2pledger.network.peer import Peer
 from p2pledger.node.archive import Recovery
@@ -20,9 +21,9 @@ class Asking(SmallNetwork):
         options = {"archive": self.disks[number], "recovery": recovery, "voted_view": view}
         return Peer(self.genesis, NODE_KEYS[number], name=f"v{number}", **options)
 
-    def _open(self, number: int, other: int) -> None:
-        if other not in self.down:
-            super()._open(number, other)
+    def step(self, number: int, event: object) -> None:
+        if not (isinstance(event, SessionOpened) and event.session in self.down):
+            super().step(number, event)
 
     def votes(self, number: int) -> list[VoteRecord]:
         return [record for record in self.disks[number].records if isinstance(record, VoteRecord)]
