@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from p2pledger.api.events import Changed, Event, Moved
     from p2pledger.api.ledger import Ledger
     from p2pledger.api.posted import PostedDraft
+    from p2pledger.api.staleness import StaleAnswer, allow_stale
     from p2pledger.cluster.connecting import connect
     from p2pledger.cluster.keyfiles import KeyFile
     from p2pledger.cluster.local import Cluster
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.reasons import Reason
+    from p2pledger.primitives.responses.freshness import Staleness
     from p2pledger.signers.external import ExternalSigner
 
 __version__ = "0.1.0"
@@ -69,9 +71,12 @@ __all__ = [
     "SetPolicy",
     "SignedTransaction",
     "SignerFailed",
+    "StaleAnswer",
+    "Staleness",
     "Transaction",
     "Transfer",
     "__version__",
+    "allow_stale",
     "asset_id",
     "check_record",
     "connect",
@@ -109,6 +114,9 @@ _HOMES = {
     "SignedTransaction": _TRANSACTIONS,
     "Transaction": _TRANSACTIONS,
     "Transfer": _TRANSACTIONS,
+    "StaleAnswer": "p2pledger.api.staleness",
+    "Staleness": "p2pledger.primitives.responses.freshness",
+    "allow_stale": "p2pledger.api.staleness",
     "asset_id": "p2pledger.primitives.names",
     "check_record": "p2pledger.ledger.record_proof",
     "connect": "p2pledger.cluster.connecting",

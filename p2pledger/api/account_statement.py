@@ -187,7 +187,7 @@ async def account_statement(
     only = b""
     with closing(sqlite3.connect("")) as file:
         file.executescript(_TABLES)
-        async with earlier(client, (await client.status()).final_height) as past:
+        async with earlier(client, await client.final_height()) as past:
             spans = await _spans(past, sorted({each[12:] for each in wanted}), begins, ends)
             try:
                 accounts = (await client.contracts(subject)).statement.accounts

@@ -20,6 +20,9 @@ however often it is asked for, and with an outbox also when the program died in 
 A client believes the node that it talks to: it checks that this is a validator of the genesis, nothing more. Who wants
 proof asks for a ``row`` or a ``block`` and checks the certificates.
 
+Reads come from a node that is current. Otherwise the client moves to another node, or raises ``StaleAnswer``
+(``failover.py``, ``staleness.py``).
+
 ``wait_settled`` may be called long after the outcomes came: the newest 65,536 are in memory, the others in the blocks.
 
 Where finality takes its time, ``follow`` tells what is known before:

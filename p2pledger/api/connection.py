@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Any, Final, Self, TypeVar
 
@@ -23,7 +23,7 @@ from p2pledger.network.transport import (
     open_session,
 )
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.messages import Answer, Message, Query, Submit, Submitted, decode_message
+from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Message, Query, Submit, Submitted, decode_message
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named
@@ -79,11 +79,12 @@ _ConnectionT = TypeVar("_ConnectionT", bound="Connection")
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a node listens; ``node_key`` insists on one."""
+    """Where a node listens; ``node_key`` insists on one. ``keypair`` opens the session, if the client's does not."""
 
     host: str
     port: int
     node_key: bytes | None = None
+    keypair: Keypair | None = field(default=None, repr=False, compare=False)
 
 
 @dataclass(slots=True)
@@ -91,7 +92,7 @@ class Question:
     """A request that waits for its answer."""
 
     done: trio.Event
-    answer: Submitted | Answer | None = None
+    answer: Submitted | Answer | MarkedAnswer | None = None
 
 
 class Connection:
@@ -114,6 +115,10 @@ class Connection:
         self._is_resting = False
         self.times_restored = 0
         """How often the network was put back to an earlier state: what a program knew of it may be void since."""
+        self.seen_height = 0
+        """The greatest final height that any node has shown this client."""
+        self._preferred: Place | None = None
+        """The node to try first for the next session."""
         self.unreachable = ""
         """Why no node could be reached the last time that one was looked for."""
         self._trouble: Callable[[], str] = lambda: ""
@@ -159,7 +164,8 @@ class Connection:
 
         async def open_again() -> Session:
             failure: P2PLedgerError | None = None
-            for place in client.places():
+            preferred, client._preferred = client._preferred, None
+            for place in (*([preferred] if preferred else []), *client.places()):
                 try:
                     return await _session_at(place, genesis, client._local or local)
                 except (CannotConnect, NodeRefused) as error:
@@ -189,24 +195,29 @@ class Connection:
 
         Streams that have ended stay so; everything else works again. ConnectionLost if the client is closed.
         """
-        self.check_loop()
         pause_s = _LEAST_PAUSE_S
+        while not await self.try_reconnect():
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _MOST_PAUSE_S)
+
+    async def try_reconnect(self) -> bool:
+        """Like ``reconnect``, but ask each node only once. Return whether there is a session."""
+        self.check_loop()
         async with self._renewing:
             if self._session.ending is not None:
                 await self._over.wait()
-            while self._is_lost:
+            if self._is_lost:
                 if self._opening is None or self._nursery is None:
                     raise self.lost()
                 try:
                     session = await self._opening()
                 except (CannotConnect, NodeRefused) as error:
                     self.unreachable = str(error)
-                    await trio.sleep(pause_s)
-                    pause_s = min(2 * pause_s, _MOST_PAUSE_S)
-                    continue
+                    return False
                 self._session, self._is_lost, self._over, self.unreachable = session, False, trio.Event(), ""
                 self._nursery.start_soon(self._run)
             self._is_resting = False
+            return True
 
     async def move(self, places: Callable[[], Sequence[Place]], keypair: Keypair) -> None:
         """Ends the session, and goes on at one of these nodes with this key. Waits as ``reconnect`` does."""
@@ -246,6 +257,7 @@ class Connection:
         What is still on its way is given up.
         """
         self.times_restored += 1
+        self.seen_height = min(self.seen_height, height)
 
     async def beside(self, kind: type[_ConnectionT], place: Place) -> _ConnectionT:
         """Another session as the same client, for as long as this one is open: with who listens at that place.
@@ -259,6 +271,7 @@ class Connection:
             other.hang_up()
             raise self.lost()
         self._beside = [one for one in self._beside if not one._is_lost] + [other]
+        other.seen_height = self.seen_height
         self._nursery.start_soon(other._run)
         return other
 
@@ -313,7 +326,7 @@ class Connection:
         question = self._questions[request] = Question(trio.Event())
         return question
 
-    async def _answer(self, question: Question) -> Submitted | Answer:
+    async def _answer(self, question: Question) -> Submitted | Answer | MarkedAnswer:
         await question.done.wait()
         if question.answer is None:
             raise self.lost()
@@ -347,7 +360,7 @@ class Connection:
             except PeerFault as fault:
                 self._session.end(fault.code, str(fault))
                 return
-            if isinstance(message, Submitted | Answer):
+            if isinstance(message, Submitted | Answer | MarkedAnswer):
                 question = self._questions.pop(message.request, None)
                 if question is not None:  # Else the node answers what nobody asked.
                     question.answer = message
@@ -369,6 +382,12 @@ async def _session_at(place: Place, genesis: Genesis, local: LocalEnd) -> Sessio
         known = identity.node_key in validators or is_open or place.node_key == identity.node_key
         return None if known else ("unknown_node", "the node at this address is no validator of the genesis")
 
+    if place.keypair is not None:
+        try:
+            place.keypair.unlock()  # A handshake has no time for a prompt.
+        except P2PLedgerError as error:
+            raise CannotConnect(error.what, where=error.where, why=error.why, hint=error.hint) from None
+        local = replace(local, keypair=place.keypair)
     raw = await connect((place.host, place.port))
     try:
         return await open_session(

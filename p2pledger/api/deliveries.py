@@ -3,7 +3,8 @@
 The ledger executes a transaction once, whatever the number of its copies. So when a session is lost, the client goes to
 a node that answers and hands in *the same bytes* again; it never signs anew, for that would be another order, and both
 might settle. Nodes forget what they have taken (they end, or give up a batch that nobody ordered), so what is not told
-within some seconds is handed in again, too.
+within some seconds is handed in again, too. A node that hangs, is not current or has lost its seat is left for another
+(``failover.py``).
 
 After its last height the ledger has forgotten a transaction. Then the client looks for it in the blocks.
 
@@ -15,6 +16,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final
@@ -23,8 +25,10 @@ import trio
 
 from p2pledger.api.arguments import checked, readable, signers
 from p2pledger.api.connection import ConnectionLost, TimedOut
+from p2pledger.api.failover import PATIENCE_S
 from p2pledger.api.outbox import Kept, Outbox, digest_of
 from p2pledger.api.outcomes import Outcome
+from p2pledger.api.staleness import allow_stale, preparing
 from p2pledger.api.submissions import Submissions, groups_of
 from p2pledger.api.transaction_lookup import from_blocks, judged
 from p2pledger.network.transport import Session
@@ -144,15 +148,19 @@ class Deliveries(Submissions):
         a ``salt`` of 16 bytes the transaction gets a fresh one.
         """
         readable(operations)
-        parameters = self._genesis.parameters
-        return Transaction(
-            self._genesis.network_id,
-            (await self.status()).final_height + min(valid_heights, parameters.replay_window),
-            salt or os.urandom(16),
-            payer,
-            tuple(operations),
-            await self.least_fee() * len(operations) if max_fee is None else max_fee,
-        )
+        with preparing():
+            height = await self._best_height()
+            fee = await self.least_fee() * len(operations) if max_fee is None else max_fee
+        valid_until = height + min(valid_heights, self._genesis.parameters.replay_window)
+        return Transaction(self._genesis.network_id, valid_until, salt or os.urandom(16), payer, tuple(operations), fee)
+
+    async def _best_height(self) -> int:
+        """The final height. The search for a current node leaves half of the caller's time for the transaction."""
+        left_s = max(0, trio.current_effective_deadline() - trio.current_time())
+        with trio.move_on_after(min(2 * PATIENCE_S, left_s / 2)):
+            await self.final_height()
+            return self.seen_height
+        return max(self.seen_height, (await self.status()).final_height)
 
     @checked
     async def transact(
@@ -265,7 +273,8 @@ class Deliveries(Submissions):
                         raise WentBack("the network was put back to an earlier state while this was on its way")
                     left = {identifier: data for identifier, data in transactions.items() if identifier not in found}
                     try:
-                        await self._hand_in(left, found, is_first=is_first)
+                        with allow_stale():  # An outcome is final, however old the state that shows it.
+                            await self._hand_in(left, found, is_first=is_first)
                     except ConnectionLost:
                         await self.reconnect()
                     is_first = False
@@ -285,12 +294,19 @@ class Deliveries(Submissions):
     ) -> None:
         """Hand these in and wait until the node has told them all, or for some seconds. Fills ``found``."""
         waiting, told_later = list(transactions), set[bytes]()
+        moves_before = self._moves
         while waiting:
+            moves = self._moves
             part, waiting = waiting[:_SUBMITTED_AT_ONCE], waiting[_SUBMITTED_AT_ONCE:]
             submission = await self.submit([transactions[identifier] for identifier in part])
             again = []
+            is_lagging = not is_first
+            if Reason.TOO_FAR_AHEAD in submission.codes and is_first:
+                await self.leave_if_unfit(to_submit=True)  # The refusal may rest on an old height.
+                standing = await self.standing()
+                is_lagging = moves != self._moves or standing.mark is not None or standing.height < self.seen_height
             for identifier, code in zip(part, submission.codes, strict=True):
-                if code in _LATER or (code == Reason.TOO_FAR_AHEAD and not is_first):  # another node is a little behind
+                if code in _LATER or (code == Reason.TOO_FAR_AHEAD and is_lagging):  # another node is a little behind
                     again.append(identifier)
                 elif code in _ON_ITS_WAY:
                     told_later.add(identifier)
@@ -298,12 +314,16 @@ class Deliveries(Submissions):
                     found[identifier] = await from_blocks(self, identifier, transactions[identifier])
                 else:
                     found[identifier] = Outcome(identifier, 0, 0, code, WHOLE_TRANSACTION)
+            if Reason.NOT_READY in submission.codes and await self._move_on(moves, to_submit=True):
+                raise self.lost()  # All of them are handed in again.
             if again:
                 waiting = again + waiting
                 await trio.sleep(max(submission.retry_after_ms, _RETRY_MS) / 1_000)
         told: dict[bytes, Outcome] = {}
         with trio.move_on_after(_TOLD_WITHIN_S):
-            await self._told(told_later, told)
+            if moves_before != self._moves:
+                return  # The node that has some of them was left.
+            await self._wait_or_move(partial(self._told, told_later, told), to_submit=True)
             for identifier, outcome in told.items():
                 if outcome.code == Reason.BLOCK_FULL:  # That left no trace, and is handed in again.
                     self._outcomes.pop(identifier, None)

@@ -6,10 +6,14 @@
 Each event comes once, in order, whatever caused it: trades, instructions that settle by themselves, orders of
 authority, expiries. The events come from the index of a node (``--index``), so nothing is lost while the program, the
 node or the network is down: whoever keeps the ``cursor`` of the last event that he has dealt with goes on behind it.
+
+Only a node that is current can say that nothing has happened. A stream leaves a node that is not. While no node with an
+index is current, it waits, sets ``Events.stale`` and logs a warning to the logger ``p2pledger``.
 """
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import field
@@ -22,8 +26,10 @@ from typing import Final
 import trio
 
 from p2pledger.api.connection import ConnectionLost, NodeRefused
+from p2pledger.api.failover import PATIENCE_S
 from p2pledger.api.index import Index, index_of
 from p2pledger.api.queries import Questions
+from p2pledger.api.staleness import StaleAnswer, is_allowed
 from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import Fields, Value
@@ -32,6 +38,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import (
     ENTRY_KINDS,
     BlockEntries,
@@ -45,7 +52,7 @@ from p2pledger.primitives.schema.forms import operation_name, reader_of
 
 __all__ = ["Changed", "Event", "Events", "Moved", "events_of", "position_of"]
 
-_WAIT_MS: Final = 10_000
+_WAIT_MS: Final = 3_000
 """For which a node keeps a question for events that are yet to come."""
 _LOOK_MS: Final = 100
 """The same where the row of events has an end, which no event tells."""
@@ -171,6 +178,8 @@ class Events:
         self._assets: dict[bytes, tuple[str, int]] = {}
         """Of each asset its text and its decimals."""
         self._read: list[Event] = []
+        self.stale: Staleness | None = None
+        """Set while the stream has no current node, so that its silence means nothing."""
 
     def __aiter__(self) -> Events:
         return self
@@ -190,17 +199,19 @@ class Events:
         while True:
             try:
                 if self._from_now:
-                    height = (await self._client.status()).final_height
+                    height = await self._client.final_height()
                     self._position, self._from_now = Position(height, b"", _WHOLE_BLOCK), False
                 if self._until == "now":
-                    self._until = (await self._client.status()).final_height
-                index = await self._opened()
-                wait_ms = _WAIT_MS if self._until is None else _LOOK_MS
-                answer = await index.happened_to(account, self._position, asset=asset, wait_ms=wait_ms)
-            except (ConnectionLost, CannotConnect, NodeRefused):
+                    self._until = await self._client.final_height()
+                answer = await self._ask(account, asset)
+                events = [event for block in answer.blocks for event in await self._events_of(account, block, answer)]
+            except (ConnectionLost, CannotConnect, NodeRefused, StaleAnswer) as error:
+                if isinstance(error, StaleAnswer):
+                    if not self._is_known:
+                        raise
+                    self._note(error.mark)
                 await self._lost()
                 continue
-            events = [event for block in answer.blocks for event in await self._events_of(account, block, answer)]
             is_stuck, self._position = answer.next == self._position, answer.next
             if isinstance(self._until, int):
                 events = [event for event in events if event.height <= self._until]
@@ -208,6 +219,29 @@ class Events:
                     return []
             if events:
                 return events
+
+    async def _ask(self, account: bytes, asset: bytes) -> EventsAnswer:
+        """Return the next page, from the index of a current node. ConnectionLost if it has to be asked for again."""
+        index, mark = self._index, None
+        if index is not None and (mark := (await index.needed_height())[1]) is not None:
+            self._note(mark)
+            self.close()
+        index = await self._opened()
+        if mark is not None and is_allowed():
+            mark = (await index.needed_height())[1]
+        else:
+            mark = None
+        self._note(mark)
+        wait_ms = _WAIT_MS if self._until is None else _LOOK_MS
+        with trio.move_on_after(wait_ms / 1_000 + 2 * PATIENCE_S):
+            return await index.happened_to(account, self._position, asset=asset, wait_ms=wait_ms)
+        raise ConnectionLost(f"the index of node {index.node.name} does not answer")
+
+    def _note(self, mark: Staleness | None) -> None:
+        if (mark is None) != (self.stale is None):
+            words = "events are current again" if mark is None else f"events may be missing: {mark}"
+            logging.getLogger("p2pledger").warning("%s", words)
+        self.stale = mark
 
     def close(self) -> None:
         """Ends the session with the index, which otherwise lasts as long as the client. Reading on opens another."""
@@ -240,7 +274,9 @@ class Events:
         """ConnectionLost if the client is closed."""
         if self._client.is_closed:
             raise self._client.lost()
-        self._index = None
+        if self._index is not None and self.stale is None:
+            self._note(Staleness(self._index.node.name, "unreachable", self._position.height))
+        self.close()
         await trio.sleep(_PAUSE_S)
 
     async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Event]:

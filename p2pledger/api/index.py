@@ -1,25 +1,29 @@
 """A client's way to the index of a node: what became of any transaction, what happened to an account, and what was so
 after any block.
 
-The index is a process of its own beside a node, with a port of its own. Which node has one the nodes tell.
+The index is a process of its own beside a node, with a port of its own. Which node has one the nodes tell. An index
+does not know whether its node is current, so the client keeps a session with the node too, and asks it.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.api.connection import Connection, NodeRefused, Place, RequestFailed
+from p2pledger.api.connection import Connection, ConnectionLost, NodeRefused, Place, RequestFailed
+from p2pledger.api.failover import PATIENCE_S, SILENCE_S
 from p2pledger.api.queries import Questions, Viewed
+from p2pledger.api.staleness import StaleAnswer, accept, is_allowed
 from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import (
     EventsAnswer,
     IndexStatus,
@@ -36,6 +40,9 @@ _PAGE: Final = min(1_000, MAX_MESSAGE_BYTES // 1_024)
 """Entries that are asked for at once; none has a kilobyte."""
 _PAUSE_S: Final = 0.1
 """Before nodes are asked again whose index is starting."""
+_STALE_PAUSE_S: Final = 1.0
+_LOOK_S: Final = 0.02
+_CLOSED_PORT: Final = "Open its port, or wait: an index that is behind does not know later members"
 _OF_STATES: Final = ("holdings", "holders", "assets", "party", "rows", "supply", "view")
 """Questions about a state, which an index answers about earlier ones."""
 _T = TypeVar("_T")
@@ -44,6 +51,35 @@ _IndexT = TypeVar("_IndexT", bound="Index")
 
 class Index(Questions):
     """A session with the index of a node. ``index_of`` opens it."""
+
+    _source: tuple[Connection, Questions] | None = None
+    """The client that opened this session, and its session with the index's node."""
+
+    def hang_up(self) -> None:
+        super().hang_up()
+        if self._source is not None:
+            self._source[1].hang_up()
+
+    async def needed_height(self) -> tuple[int, Staleness | None]:
+        """Return the height that this index must have to be current, and a mark if its node is not current."""
+        if self._source is None:
+            return 0, None
+        client, node = self._source
+        with trio.move_on_after(2 * SILENCE_S):
+            standing = await node.standing()
+            return max(standing.height, client.seen_height), standing.mark
+        return 0, Staleness(self.node.name, "unreachable", client.seen_height)
+
+    async def _catch_up(self, height_of: Callable[[IndexStatus], int]) -> None:
+        """Wait until the index is current. Raises StaleAnswer outside of ``allow_stale`` if it does not get there."""
+        needed, mark = await self.needed_height()
+        until_s = trio.current_time() + PATIENCE_S
+        while mark is None and (reached := height_of(await self.index_status())) < needed:
+            if trio.current_time() > until_s:
+                mark = Staleness(self.node.name, "index_behind", reached)
+            await trio.sleep(_LOOK_S)
+        if mark is not None:
+            accept(mark)
 
     async def index_status(self) -> IndexStatus:
         """How far the index has come, and what it takes of the disk."""
@@ -54,6 +90,14 @@ class Index(Questions):
 
         None where no block up to the answer's ``height`` has the transaction. Above its ``valid_until`` it never will.
         """
+        answer = await self.outcomes_so_far(ids)
+        if None not in answer.lines:
+            return answer
+        await self._catch_up(lambda status: status.height)
+        return await self.outcomes_so_far(ids)
+
+    async def outcomes_so_far(self, ids: Sequence[bytes]) -> OutcomesAnswer:
+        """Like ``outcomes_of``, however far behind the index is."""
         return await self._reply(OutcomesAnswer, "outcomes", tuple(ids))
 
     async def happened_to(
@@ -77,7 +121,11 @@ class Index(Questions):
         was before the first one by that. ``register``: the one by whose calendar a day ends, 4 bytes. InvalidInput
         ``bad_time``; RequestFailed ``index_behind`` where the block is final and the index has not reached it.
         """
-        return await self._reply(Moment, "moment", *read_moment(str(at)), register)
+        kind, number = read_moment(str(at))
+        if kind == "height" and (found := await self._reply(Moment, "moment", kind, number, register)).height >= number:
+            return found
+        await self._catch_up(lambda status: status.final_height)  # The index waits for the rest itself.
+        return await self._reply(Moment, "moment", kind, number, register)
 
 
 class Earlier(Index):
@@ -131,39 +179,67 @@ async def index_of(client: Connection, *, patience_s: float = 0.0) -> Index:
     """A session with the index of a node that the client knows; it ends with the client.
 
     Waits while an index is starting. A node that does not answer may have one, too: it is waited for ``patience_s``.
-    RequestFailed ``no_index`` where no node has one; CannotConnect where none answers.
+    RequestFailed ``no_index`` where no node has one; CannotConnect where none answers; StaleAnswer where no node
+    with an index is current.
     """
     return await open_index(client, Index, patience_s)
 
 
 async def open_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
     """Like ``index_of``, for a session of this class."""
-    until = trio.current_time() + patience_s
+    began_s = trio.current_time()
     while True:
         refusal: Exception = CannotConnect("no node is running")
         answered, is_starting = 0, False
         of_index: Exception | None = None
+        stale: list[tuple[Place, Staleness]] = []
         for place in client.places():
             try:
-                asking = await client.beside(Questions, place)
-                try:
-                    port = await asking.index_port()
-                finally:
-                    asking.hang_up()
-                try:
-                    return await client.beside(kind, Place(place.host, port, asking.node.node_key))
-                except (CannotConnect, NodeRefused) as error:
-                    error.hint = "Open its port, or wait: an index that is behind does not know later members"
-                    of_index = error
+                index = await _index_at(client, kind, place)
+            except StaleAnswer as error:
+                stale.append((place, error.mark))
             except RequestFailed as error:
                 if error.code not in ("no_index", "index_starting"):
                     raise
                 answered += 1
                 is_starting = is_starting or error.code == "index_starting"
                 refusal = error
-            except (CannotConnect, NodeRefused) as error:
+            except (CannotConnect, NodeRefused, ConnectionLost) as error:
+                if client.is_closed:
+                    raise
+                if error.hint == _CLOSED_PORT:
+                    of_index = error
                 refusal = refusal if answered else error
+            else:
+                return index
+        waited_s = trio.current_time() - began_s
+        if stale and (is_allowed() or waited_s >= PATIENCE_S):
+            place, mark = max(stale, key=lambda each: each[1].height)
+            accept(mark)
+            return await _index_at(client, kind, place, may_be_stale=True)
         is_away = 0 < answered < len(client.genesis.validators)
-        if not (is_starting or (is_away and trio.current_time() < until)):
+        if not (stale or is_starting or (is_away and waited_s < patience_s)):
             raise of_index or refusal
-        await trio.sleep(_PAUSE_S)
+        await trio.sleep(_STALE_PAUSE_S if stale else _PAUSE_S)
+
+
+async def _index_at(client: Connection, kind: type[_IndexT], place: Place, *, may_be_stale: bool = False) -> _IndexT:
+    node = await client.beside(Questions, place)
+    try:
+        with trio.move_on_after(2 * SILENCE_S) as waiting:
+            port = await node.index_port()
+            mark = None if may_be_stale else (await node.standing()).mark
+        if waiting.cancelled_caught:
+            raise CannotConnect(f"node {node.node.name} does not answer")
+        if mark is not None:
+            raise StaleAnswer(mark)
+        try:
+            index = await client.beside(kind, replace(place, port=port, node_key=node.node.node_key))
+        except (CannotConnect, NodeRefused) as error:
+            error.hint = _CLOSED_PORT
+            raise
+    except BaseException:
+        node.hang_up()
+        raise
+    index._source = client, node
+    return index

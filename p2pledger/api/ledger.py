@@ -32,6 +32,7 @@ from p2pledger.api.names import named_nodes
 from p2pledger.api.posted import PostedDraft, PostedDrafts
 from p2pledger.api.references import INSTRUCTION, instruction_meant, record_named
 from p2pledger.api.signing import keys_for
+from p2pledger.api.staleness import preparing
 from p2pledger.api.zones import with_offsets
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import encode
@@ -133,7 +134,8 @@ class Ledger:
                 return made, bytes(32), []  # What it refers to may be gone since: nobody can say who signs it now.
             return made, *await signed_by(self.client, made, self._keypairs, await self.names())
 
-        made, payer, keypairs = await self._answered(prepare, timeout_s)
+        with preparing():
+            made, payer, keypairs = await self._answered(prepare, timeout_s)
         return await self.client.transact(made, payer, keypairs, timeout_s=timeout_s, once=once)
 
     @checked

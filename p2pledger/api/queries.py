@@ -10,11 +10,11 @@ from typing import Any, Final, Generic, TypeVar, cast
 import trio
 
 from p2pledger.api.arguments import checked
-from p2pledger.api.connection import Connection, RequestFailed
+from p2pledger.api.connection import RequestFailed
+from p2pledger.api.failover import Failover
 from p2pledger.network.transport import Session
 from p2pledger.primitives.chain.capacity import Capacity
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
@@ -42,6 +42,7 @@ from p2pledger.primitives.responses.queries import (
     AssetsAnswer,
     BatchAnswer,
     BlockAnswer,
+    CurrentAnswer,
     ForkLine,
     HeadAnswer,
     HoldersAnswer,
@@ -114,7 +115,7 @@ class Viewed(Generic[_T]):
         return f"{html_of(self.statement)}<p>at height {self.height:,}</p>"
 
 
-class Questions(Connection):
+class Questions(Failover):
     """What a client may ask."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
@@ -124,11 +125,9 @@ class Questions(Connection):
     @checked
     async def query(self, kind: str, *arguments: Value) -> tuple[Value, ...]:
         """The raw result of a query (docs/reference/protocol/queries.md). RequestFailed with the node's code and
-        sentence."""
-        await self._wake()
-        answer = await self._answer(self._ask(Query, kind, arguments))
-        if not isinstance(answer, Answer):
-            raise self._broken("a query was answered with something else")
+        sentence; StaleAnswer if the query is about the present and no node is current."""
+        self.check_loop()
+        answer = await self._read(kind, arguments)
         if answer.code:
             sentence = answer.result[0] if answer.result and type(answer.result[0]) is str else f"query {kind} failed"
             raise RequestFailed(sentence, code=answer.code)
@@ -139,8 +138,12 @@ class Questions(Connection):
         return _read(kind, name, await self.query(name, *arguments))
 
     async def status(self) -> NodeStatus:
-        """Where the node stands."""
+        """Where the node stands, whether it is current or not."""
         return await self._reply(NodeStatus, "status")
+
+    async def final_height(self) -> int:
+        """The network's final height, from a node that is current."""
+        return (await self._reply(CurrentAnswer, "current")).height
 
     @checked
     async def holdings(self, account: Account) -> HoldingsAnswer:

@@ -167,7 +167,7 @@ class Submissions(Questions):
         codes: list[int] = []
         retry_after_ms = 0
         for question, group in zip(questions, groups, strict=True):
-            answer = await self._answer(question)
+            answer = await self._watched(question)
             if not isinstance(answer, Submitted) or len(answer.codes) != len(group):
                 raise self._broken("a submission was answered with something else")
             codes += answer.codes
@@ -245,11 +245,12 @@ class Submissions(Questions):
 
     async def _told(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
         """Moves outcomes from ``missing`` to ``found`` as the node tells them, until none is missing."""
+        session = self._session
         while True:
             self._take(missing, found)
             if not missing:
                 return
-            if self._is_lost:
+            if self._is_lost or session is not self._session:
                 raise self.lost()
             await self._news.wait()
 
@@ -287,7 +288,9 @@ class Submissions(Questions):
         streams: list[_Stream[Any]] = [*self._listeners, *self._followers]
         for stream in streams:
             stream.end()
+        self._listeners, self._followers = [], []
         self._news.set()
+        self._news = trio.Event()
 
     def _hear(self, message: Message) -> bool:
         match message:
@@ -302,6 +305,7 @@ class Submissions(Questions):
         return True
 
     def _tell_final(self, message: Settled) -> None:
+        self.seen_height = max(self.seen_height, message.height)
         if Reason.BLOCK_FULL in message.codes[1::4]:
             self._deferred.update((each.id, None) for each in outcomes_of(message) if each.code == Reason.BLOCK_FULL)
             while len(self._deferred) > self.remembered:

@@ -14,6 +14,7 @@ from p2pledger.api.connection import ConnectionLost, NodeRefused, RequestFailed
 from p2pledger.api.index import index_of
 from p2pledger.api.outcomes import Outcome
 from p2pledger.api.queries import Questions
+from p2pledger.api.staleness import allow_stale
 from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import limits_of
@@ -51,7 +52,7 @@ async def from_blocks(client: Questions, identifier: bytes, signed: bytes) -> Ou
     valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
     known, told = await from_index(client, (identifier,))
     found = told.get(identifier, Outcome(identifier, 0, 0, int(Reason.EXPIRED), WHOLE_TRANSACTION))
-    newest = min(valid_until, (await client.status()).final_height)
+    newest = min(valid_until, await client.final_height())
     for height in range(newest, max(known, valid_until - client.genesis.parameters.replay_window - 1), -1):
         if found.ok:
             break
@@ -65,7 +66,7 @@ async def from_index(client: Questions, wanted: Collection[bytes]) -> tuple[int,
     Height 0 where the node has no index, or none that answers soon.
     """
     ids, found, height = tuple(wanted), dict[bytes, Outcome](), 0
-    with trio.move_on_after(_INDEX_WITHIN_S):
+    with trio.move_on_after(_INDEX_WITHIN_S), allow_stale():  # The caller reads the blocks above that height.
         try:
             await client.index_port()
             index = await index_of(client)
@@ -74,7 +75,7 @@ async def from_index(client: Questions, wanted: Collection[bytes]) -> tuple[int,
         try:
             for start in range(0, len(ids), _MAX_LOOKUPS):
                 part = ids[start : start + _MAX_LOOKUPS]
-                answer = await index.outcomes_of(part)
+                answer = await index.outcomes_so_far(part)
                 height = min(height or answer.height, answer.height)
                 for identifier, line in zip(part, answer.lines, strict=True):
                     if line is not None and line.code not in _UNREMEMBERED:

@@ -2,10 +2,11 @@
 
 Data go to stdout, messages to stderr. Exit codes:
 
-    0  done                       4  cannot connect
-    1  a check failed             5  timed out
+    0  done                       5  timed out
+    1  a check failed             6  no node is current
     2  wrong usage                70 internal error
     3  bad configuration          130 interrupted (Ctrl-C)
+    4  cannot connect
 """
 
 from typing import TYPE_CHECKING

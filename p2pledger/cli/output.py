@@ -16,6 +16,7 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, TextIO, TypeVar
 from unicodedata import combining, east_asian_width
 
+from p2pledger.cli.marks import marking, stale_field
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
@@ -51,6 +52,7 @@ class ExitCode:
     CONFIGURATION = 3
     UNREACHABLE = 4
     TIMEOUT = 5
+    STALE = 6
     INTERNAL = 70
     INTERRUPTED = 130
 
@@ -144,7 +146,7 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
 
 def emit(schema: str, values: dict[str, Any]) -> None:
     """Data: one JSON object in one line on stdout."""
-    print(json.dumps({"schema": schema, **values}, ensure_ascii=False), flush=True)
+    print(json.dumps({"schema": schema, **values, **stale_field()}, ensure_ascii=False), flush=True)
 
 
 def emit_error(code: str, what: str, where: str = "", why: str = "", hint: str = "") -> None:
@@ -201,13 +203,14 @@ def command(function: Callable[Parameters, Result]) -> Callable[Parameters, Resu
 
     @wraps(function)
     def run(*args: Parameters.args, **kwargs: Parameters.kwargs) -> Result:
-        try:
-            for name, value in kwargs.items():
-                for item in value if isinstance(value, list) else (value,):
-                    _check_number(name, item)
-            return function(*args, **kwargs)
-        except BaseException as error:
-            _leave(error, as_json=bool(kwargs.get("as_json")))
+        with marking(kwargs):
+            try:
+                for name, value in kwargs.items():
+                    for item in value if isinstance(value, list) else (value,):
+                        _check_number(name, item)
+                return function(*args, **kwargs)
+            except BaseException as error:
+                _leave(error, as_json=bool(kwargs.get("as_json")))
 
     return run
 

@@ -13,6 +13,7 @@ from typing import Annotated, Any, Final, NamedTuple
 import typer
 
 from p2pledger import __version__
+from p2pledger.cli import marks
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit
 from p2pledger.cli.usage import Commands, Heading
@@ -137,7 +138,8 @@ def build_app(arguments: Sequence[str] = ()) -> typer.Typer:
         help="A peer-to-peer ledger for securities markets.",
         epilog=(
             "Exit codes: 0 done, 1 a check failed, 2 wrong usage, 3 bad configuration, 4 cannot connect, 5 timed out, "
-            "70 internal error, 130 interrupted. Data go to stdout, talk to stderr; --json gives one object."
+            "6 no node is current, 70 internal error, 130 interrupted. Data go to stdout, talk to stderr; --json gives "
+            "one object."
         ),
         no_args_is_help=True,
         rich_markup_mode=None,
@@ -177,11 +179,21 @@ def _show_version(wanted: bool) -> None:
 
 
 def root(
+    context: typer.Context,
     version: Annotated[
         bool, typer.Option("--version", help="Show the version and leave.", callback=_show_version, is_eager=True)
     ] = False,
+    allow_stale: Annotated[
+        bool,
+        typer.Option(
+            marks.OPTION,
+            envvar="P2PLEDGER_ALLOW_STALE",
+            help="If no node is current, answer from an old state, with a warning. It may follow any command.",
+        ),
+    ] = False,
 ) -> None:
     """A peer-to-peer ledger for securities markets."""
+    context.with_resource(marks.allowing(allow_stale))
 
 
 @command

@@ -12,6 +12,7 @@ from typing import Any, Final
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from p2pledger.cli.marks import OPTION
 from p2pledger.cli.output import ExitCode, emit_error
 
 __all__ = ["AmountCommand", "Commands", "Heading", "narrowed", "native_money"]
@@ -39,6 +40,9 @@ class Commands(TyperGroup):
 
     def main(self, args: Any = None, *more: Any, **options: Any) -> Any:
         given = sys.argv[1:] if args is None else list(args)
+        if OPTION in given[: given.index("--") if "--" in given else None]:  # It belongs to the root.
+            given.remove(OPTION)
+            args = [OPTION, *given]
         if "--json" not in given:
             return super().main(args, *more, **options)
         try:

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from p2pledger.api.client import Client
+import trio
+
+from p2pledger.api.client import Client, Place
+from p2pledger.api.failover import SILENCE_S
 from p2pledger.api.ledger import Ledger
 from p2pledger.cluster.consortium import load_genesis
 from p2pledger.cluster.keyfiles import KeyFile
+from p2pledger.cluster.known_nodes import KnownNodes
 from p2pledger.cluster.remote import Remote
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
 __all__ = ["connect"]
@@ -36,7 +40,8 @@ async def connect(
 
     ``member``: as whom to ask; in a directory any if none is named, elsewhere the owner of the first key. ``node``: the
     only one to talk to. ``outbox``: the file that keeps transactions over the end of the program. ``node_key``: the
-    public key of the node at ``host``, needed where it is not in the genesis.
+    public key of the node at ``host``, needed where it is not in the genesis. Without ``node`` and ``node_key``, the
+    client learns of the other validators and moves to one when its node is lost or not current.
 
     InvalidInput if neither way is given whole, BadConfiguration for files that are not what they should be,
     CannotConnect if no node answers.
@@ -57,6 +62,11 @@ async def connect(
     async with Client.connect(
         host, port, known, keypairs[0], name=member or _owner(keys[0]), node_key=node_key
     ) as client:
+        if node_key is None:
+            first, nodes = Place(host, port, client.node.node_key), KnownNodes(known.network_id)
+            client.places, client.learn_places = lambda: nodes.places([first]), nodes.learn
+            with trio.move_on_after(SILENCE_S), suppress(P2PLedgerError):
+                await nodes.learn(client)
         if outbox:
             client.keep_outbox(outbox)
         yield Ledger(client, keypairs)

@@ -4,6 +4,7 @@ card.toml        its name, roles, public keys and address
 keys/NAME.json   its member key, which signs transactions and votes on proposals
 nodes/NAME/      its node: node key, config.json, store and log
 network.json     the network file by which it joined
+contacts.json    the validators that its commands have learnt of, if it has no node
 genesis.bin      the genesis from that file
 admission.toml   the proposal by which a member gets it admitted, if it needs one
 """
@@ -150,8 +151,13 @@ class Institution:
 
     def contacts(self) -> list[Contact]:
         """The validators that it knows of, with addresses and regions; its own node too, if that is one."""
-        known = Contacts.load(self.folder) if self.card.has_node else None
-        return list(self.network().nodes if known is None else known.by_key.values())
+        known = Contacts.load(self.folder if self.card.has_node else self.directory)
+        if known is None:
+            return list(self.network().nodes)
+        for one in () if self.card.has_node else self.network().nodes:
+            if one.key not in known.by_key or known.by_key[one.key].time_ms < one.time_ms:
+                known.by_key[one.key] = one
+        return list(known.by_key.values())
 
     def place(self) -> Place:
         """Where programs on this machine reach its node."""

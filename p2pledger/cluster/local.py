@@ -455,7 +455,8 @@ class Cluster:
 
         def places() -> list[Place]:
             running = [one for one in self._nodes if one.is_running and one.port and node in ("", one.name)]
-            return [Place(HOST, one.port, one.key) for one in running]
+            keys = self.consortium.node_keys if oversees else {}
+            return [Place(HOST, one.port, one.key, keys.get(one.name)) for one in running]
 
         key = self.node(place).key
         return self._known(

@@ -1,19 +1,25 @@
 """Selects the node that serves the commands of an institution.
 
 Its own node does, while that has caught up. Otherwise the validators do, one after the other, and its own node comes
-last. Where its own node takes no submissions, the client moves to a validator when it first submits.
+last. Where its own node takes no submissions, the client moves to a validator when it first submits. Later the
+client leaves any node that is not current (``api/failover.py``), and learns of new validators (``known_nodes.py``).
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import fields
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import fields, replace
+from typing import Final
+
+import trio
 
 from p2pledger.api.client import CannotConnect, Client, NodeRefused, Place
 from p2pledger.api.queries import Questions
+from p2pledger.api.staleness import is_allowed
 from p2pledger.cluster.consortium import Consortium
 from p2pledger.cluster.institution import Institution
+from p2pledger.cluster.known_nodes import KnownNodes
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import suggestion
@@ -22,6 +28,8 @@ from p2pledger.server.config import load_config, load_keypair
 from p2pledger.server.health import Health
 
 __all__ = ["health_of", "other_places", "reach"]
+
+_LEARN_WITHIN_S: Final = 3.0
 
 
 async def health_of(own_node: Questions) -> Health:
@@ -56,6 +64,8 @@ async def reach(institution: Institution, consortium: Consortium, member: str, n
     has_key = bool(member) or not card.has_node or owner in consortium.member_keys
     abroad = consortium.keypair(owner) if has_key else load_keypair(institution.folder)
     at_home = load_keypair(institution.folder) if own and not member else abroad
+    own, others = [replace(one, keypair=at_home) for one in own], [replace(one, keypair=abroad) for one in others]
+    known = KnownNodes(consortium.genesis.network_id, None if card.has_node else institution.directory)
     failures: list[P2PLedgerError] = []
     is_behind = False
 
@@ -70,7 +80,7 @@ async def reach(institution: Institution, consortium: Consortium, member: str, n
                     keypair,
                     name=owner,
                     node_key=place.node_key,
-                    places=lambda: later,
+                    places=lambda: later if node else known.places(list(later), abroad),
                 )
                 try:
                     return await stack.enter_async_context(opening)
@@ -86,12 +96,17 @@ async def reach(institution: Institution, consortium: Consortium, member: str, n
             is_behind = health.state not in ("voting", "following", "observing") and bool(others)
         if client is None or is_behind:
             other = await first_of(others, abroad, others)
-            if other is None and client is not None and health.state in ("waiting", "catching_up"):
+            if other is None and client is not None and health.state in ("waiting", "catching_up") and not is_allowed():
                 client = None  # Its books are old, and would be taken for those of today.
                 failures.insert(0, CannotConnect(f"{health.state}: {health.sentence}", where=card.name))
             client = other or client
         if client is None:
             raise _failure(institution, failures)
+        if not node:
+            client.learn_places = known.learn
+            if not card.has_node:  # Otherwise its node keeps the list.
+                with trio.move_on_after(_LEARN_WITHIN_S), suppress(P2PLedgerError):
+                    await known.learn(client)
         yield client
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, suppress
+from contextvars import copy_context
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
@@ -53,7 +54,7 @@ class Remote:
                 return self.with_own_node(await all_names(client))
 
         with ThreadPoolExecutor(1) as thread:  # The caller may be inside a Trio run.
-            return thread.submit(trio.run, ask).result()
+            return thread.submit(copy_context().run, lambda: trio.run(ask)).result()
 
     def with_own_node(self, names: Names) -> Names:
         """Add the institution's own node, which needs no vote in a public network, and then has no name there."""
@@ -119,8 +120,9 @@ class Remote:
             )
 
         def places() -> list[Place]:
+            keys = {} if key is keypair else operators
             return [
-                Place(HOST, one.port, bytes.fromhex(one.key))
+                Place(HOST, one.port, bytes.fromhex(one.key), keys.get(one.name))
                 for one in self._nodes()
                 if one.is_alive and one.port and node in ("", one.name)
             ]

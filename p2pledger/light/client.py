@@ -58,7 +58,7 @@ class LightClient:
     async def sync(self, client: Client) -> Header:
         """The newest header that the node can prove final."""
         async with self._asking:
-            final = (await in_time(client.status())).final_height
+            final = await in_time(client.final_height())
             for height in range(final, max(0, final - _ATTEMPTS), -1):
                 if (await in_time(client.block(height))).finalisation:
                     self._see((await fetch_finality(client, self.validators, height)).header)

@@ -8,7 +8,8 @@ Around the node it keeps
   In a small network everybody is connected with everybody. Where nodes have fewer sessions (``degree``) all this is
   relayed along a mesh (``relay.py``), and a node may find its peers by itself (``discovery.py``);
 * **batches** that a block names and that did not come: they are fetched (``fetch.py``);
-* **clients**: submissions, notifications, and questions (``queries.py``).
+* **clients**: submissions, notifications, and questions (``queries.py``), whose answers are marked if the node is not
+  current (``freshness.py``, ``reads.py``).
 
 What nodes say to each other about blocks, and how one that is behind catches up, depends on the family of consensus:
 ``voting.py`` and ``heaviest.py`` answer the same questions (``block_exchange.py``).
@@ -66,6 +67,7 @@ from p2pledger.network.queries import (
     or_failed,
     reader_of,
 )
+from p2pledger.network.reads import Finish, Reads
 from p2pledger.network.relay import HEARTBEAT_MS, Relay
 from p2pledger.network.routes import Routes, Routing
 from p2pledger.network.session import PeerSession
@@ -101,6 +103,7 @@ from p2pledger.primitives.chain.messages import (
     Confirmation,
     Follow,
     HavePayloads,
+    MarkedAnswer,
     MeshLink,
     Message,
     MissingBatches,
@@ -213,6 +216,7 @@ class Peer:
         self._gaps = Gaps(self, self._talk)
         self.freshness = Freshness(self)
         self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
+        self._reads = Reads(self, self.freshness, self._respond, self._answer)
 
     # --- what the shell reads -------------------------------------------------------------------------------------
 
@@ -343,11 +347,12 @@ class Peer:
             if self._last_votes is not None:
                 self._last_votes.look()
             self.obey(self.node.proceed(now_ms))
+            self.freshness.look()
+            self._reads.look()
             self._review_sessions()
             self._fetch_batches()
             self._talk.ask()
             self._gaps.look()
-            self.freshness.look()
             self._tend_relay()
             self._discover()
             self._set_timer()
@@ -549,7 +554,7 @@ class Peer:
             if not isinstance(message, _FOR_THE_NODE):
                 self.has_news = True
             if isinstance(message, _CLIENT_MESSAGES):
-                self._from_client(session, message)
+                self._from_client(session, message, len(payload))
             elif not session.is_client:
                 self._from_node(session, message, session.key)
             else:
@@ -562,7 +567,7 @@ class Peer:
                     self._discovery.offended(session.key, self.now_ms)
             self._disconnect(session, fault.code, str(fault))
 
-    def _from_client(self, session: PeerSession, message: Message) -> None:
+    def _from_client(self, session: PeerSession, message: Message, size_bytes: int) -> None:
         match message:
             case Submit(request, transactions):
                 self.obey(self.node.submit(session.number, request, transactions, self.now_ms))
@@ -570,18 +575,24 @@ class Peer:
                 self.node.follow(session.number, wanted=wanted)
             case Query() if message.kind == LAST_VOTE and self._last_votes is not None and not session.is_client:
                 self._answer(session, self._last_votes.answer(session, message))
-            case Query() if message.kind == CHECK:
-                work = partial(answer_check, message, self.node, session.key, session.identity.name)
-                self._answer(session, or_failed(message, work), overtakes=True)
-            case Query() if message.kind in self.shell_queries:
-                self._answer(session, or_failed(message, partial(self.shell_queries[message.kind], message)))
-            case Query() if message.kind in HEAVY:
-                self._work_out_answer(session, message)
             case Query():
-                work = partial(answer, message, self.node, self.status(), session.key, session.identity.name)
-                self._answer(session, or_failed(message, work))
+                self._reads.take(session, message, size_bytes)
 
-    def _answer(self, session: PeerSession, reply: Answer, *, overtakes: bool = False) -> None:
+    def _respond(self, session: PeerSession, query: Query, finish: Finish) -> None:
+        if session.number not in self._sessions:
+            return  # It has left while its query waited.
+        if query.kind == CHECK:
+            work = partial(answer_check, query, self.node, session.key, session.identity.name)
+            self._answer(session, finish(or_failed(query, work)), overtakes=True)
+        elif query.kind in self.shell_queries:
+            self._answer(session, or_failed(query, partial(self.shell_queries[query.kind], query)))
+        elif query.kind in HEAVY:
+            self._work_out_answer(session, query, finish)
+        else:
+            work = partial(answer, query, self.node, self.status(), session.key, session.identity.name)
+            self._answer(session, finish(or_failed(query, work)))
+
+    def _answer(self, session: PeerSession, reply: Answer | MarkedAnswer, *, overtakes: bool = False) -> None:
         if reply.code == FAILED:
             fields = (("name", session.identity.name), ("sentence", reply.result[0]))
             self._out.append(Log("error", "question_failed", fields))
@@ -591,7 +602,7 @@ class Peer:
             payload = Answer(reply.request, "too_large", (sentence,)).encode()
         self._out.append(Send(session.number, payload, overtakes=overtakes))
 
-    def _work_out_answer(self, session: PeerSession, query: Query) -> None:
+    def _work_out_answer(self, session: PeerSession, query: Query, finish: Finish) -> None:
         """A question over the whole state is answered in a ``Compute``, one at a time for each client."""
         if session.number in self._asking:
             self._answer(session, Answer(query.request, "busy", ("your last question of this kind is being answered",)))
@@ -602,7 +613,7 @@ class Peer:
         def done(result: Answer) -> None:
             self._asking.discard(session.number)
             if session.number in self._sessions:
-                self._answer(session, result)
+                self._answer(session, finish(result))
 
         self.obey(self.node.work_out(partial(or_failed, query, run), done, cost_us=cost_us))
 
@@ -743,7 +754,7 @@ class Peer:
 
     def _set_timer(self) -> None:
         times = [self.node.next_timer_ms, self._beat_at_ms, self._batches.next_due_ms, *self._talk.timers_ms()]
-        times += self._gaps.due_ms, self.freshness.due_ms
+        times += self._gaps.due_ms, self.freshness.due_ms, self._reads.due_ms
         if self._last_votes is not None:
             times.append(self._last_votes.due_ms)
         if self._discovery is not None:

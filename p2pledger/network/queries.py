@@ -191,6 +191,8 @@ def answer(query: Query, node: Node, status: NodeStatus, reader: bytes = b"", se
     def respond() -> answers.Reply | answers.ForksAnswer:
         if query.kind == "status":
             return status.answer()
+        if query.kind == "current":
+            return answers.CurrentAnswer(node.final_height, node.takes_submissions)
         if query.kind in _OF_STATES:
             return _about(node, query, reader_of(node, reader, session))
         if query.kind not in _KINDS:
@@ -597,5 +599,5 @@ _KINDS: Final[dict[str, tuple[int, Callable[[Node, Fields, Reader], answers.Repl
 
 OF_ANY_STATE: Final = (*_OF_STATES, "supply")
 """Questions that ``answer_about`` answers of any state."""
-KINDS: Final = ("status", *_OF_STATES, *_KINDS, *HEAVY)
+KINDS: Final = ("status", "current", *_OF_STATES, *_KINDS, *HEAVY)
 """All questions."""

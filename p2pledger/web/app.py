@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import asdict
+from functools import partial
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
@@ -19,7 +21,9 @@ from starlette.routing import BaseRoute, Mount, Route, Router
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
+from p2pledger.api.staleness import allow_stale
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.text.display import plain_of
 from p2pledger.web import (
     chain,
@@ -40,6 +44,7 @@ from p2pledger.web import (
     votes,
 )
 from p2pledger.web.draft_store import Tray
+from p2pledger.web.freshness import STALE_HEADER
 from p2pledger.web.guard import Guard, Reach
 from p2pledger.web.live import Live
 from p2pledger.web.node_files import Shelf, height_of
@@ -93,6 +98,8 @@ class Answers:
         given.pop("at", None)
 
         def answer(look: Look) -> bytes:
+            if at and (at == str(look.height) or look.height < look.past.index.height):
+                request.state.stale = None  # The past does not get out of date.
             return _written(resource, resource.respond(look, **resource.values(look, given)), look, given, request)
 
         register = given.get("asset", "").partition("@")[2].encode().ljust(4, b"\0")
@@ -143,6 +150,16 @@ class Answers:
         raise TooLong("this answer takes longer than it may", hint="Ask for less, or try again later")
 
 
+def _mark_of(request: Request) -> Staleness | None:
+    return getattr(request.state, "stale", None)
+
+
+def _marked(request: Request, response: Response) -> Response:
+    if (mark := _mark_of(request)) is not None:
+        response.headers[STALE_HEADER] = mark.reason
+    return response
+
+
 def _given(request: Request) -> dict[str, str]:
     return {**request.query_params, **{name: unquote(text) for name, text in request.path_params.items()}}
 
@@ -153,6 +170,8 @@ def _written(resource: Resource, answer: Any, look: Look, given: Mapping[str, st
     if "next" in told:
         told["next"] = _next(resource, answer, given, look, quote(request.scope["path"], "/@%"))
     place = {"height": look.height, "block": look.block_id.hex(), "time": moment(look.time_ms)}
+    if (mark := _mark_of(request)) is not None:
+        told["stale"] = asdict(mark)
     return json.dumps({"schema": resource.schema, "at": place, **told}, ensure_ascii=False).encode()
 
 
@@ -181,7 +200,9 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
     def answering(resource: Resource) -> Callable[[Request], Awaitable[Response]]:
         async def respond(request: Request) -> Response:
             work = answers.do if resource.is_errand else answers.read
-            return await work(resource, request, token_of(request))
+            token, request.state.stale = token_of(request), await live.mark()
+            with allow_stale(partial(setattr, request.state, "stale")):
+                return _marked(request, await work(resource, request, token))
 
         return respond
 
@@ -201,7 +222,7 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
         return JSONResponse(told, 200 if is_healthy else 503, {"Cache-Control": "no-store"})
 
     async def problem(request: Request, error: Exception) -> Response:
-        return response_to(error)
+        return _marked(request, response_to(error))
 
     routes: list[BaseRoute] = [Route(one.path, answering(one), methods=[one.method]) for one in RESOURCES]
     routes += [Route("/openapi.json", openapi), Route("/live", stream)]

@@ -2,7 +2,8 @@
 
 Each event has an identifier, which is a place in the chain. A browser that was away gives the last one that it has got
 (``Last-Event-ID``) and gets all that came after it, each once, in order. Nothing is kept for a reader who is slow or
-away: what he has not fetched stays in the index.
+away: what he has not fetched stays in the index. The event ``stale`` says that the node is not current, so that silence
+means nothing, and ``current`` that it is again.
 
 When all streams are taken, each client address is limited to an equal share: a newcomer displaces the newest stream of
 the address that has most. So one client cannot shut others out, and many behind one address can still use free streams.
@@ -24,9 +25,11 @@ from starlette.types import Receive, Scope, Send
 
 from p2pledger.api.events import position_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import Position
 from p2pledger.primitives.schema.forms import Account
 from p2pledger.web.chain import block_line
+from p2pledger.web.freshness import Watch
 from p2pledger.web.members import happened
 from p2pledger.web.node_files import Shelf
 from p2pledger.web.problems import Problematic, problem_of
@@ -86,8 +89,10 @@ class _Stream(Response):
 class Live:
     """Streams for as many readers as there may be. ``run`` tells them of news."""
 
-    def __init__(self, shelf: Shelf) -> None:
+    def __init__(self, shelf: Shelf, watch: Watch | None = None) -> None:
         self._shelf = shelf
+        self._watch = watch
+        self._mark: Staleness | None = None
         self._limiter = trio.CapacityLimiter(1)
         self._news = trio.Event()
         self._streams: dict[str, list[trio.CancelScope]] = {}
@@ -96,11 +101,27 @@ class Live:
 
     async def run(self) -> None:
         """Looks for new blocks while somebody waits for them."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._look_for_blocks)
+            nursery.start_soon(self._look_for_marks)
+
+    async def mark(self) -> Staleness | None:
+        """Return why the newest state may be out of date; None if it is current."""
+        return None if self._watch is None else await self._watch.mark()
+
+    async def _look_for_marks(self) -> None:
+        while True:
+            await trio.sleep(_LOOK_EVERY_S)
+            before, self._mark = self._mark, await self.mark() if self._streams else None
+            if (before is None) != (self._mark is None):
+                self._tell()
+
+    async def _look_for_blocks(self) -> None:
         newest = -1
         while True:
             await trio.sleep(_LOOK_EVERY_S)
             if self._streams:
-                height = await trio.to_thread.run_sync(self._height, limiter=self._limiter)
+                height = await trio.to_thread.run_sync(self._shelf.height, limiter=self._limiter)
                 if height != newest:
                     newest = height
                     self._tell()
@@ -113,11 +134,6 @@ class Live:
     def _tell(self) -> None:
         news, self._news = self._news, trio.Event()
         news.set()
-
-    def _height(self) -> int:
-        with suppress(P2PLedgerError), self._shelf.past() as past:
-            return past.index.height
-        return -1  # The index is being made anew. The readers wake up, and are told.
 
     async def stream(self, request: Request, token: Token | None, client: str = "") -> Response:
         """The response, once its first part is there: whoever may not read it, or asks wrongly, is told by status."""
@@ -156,8 +172,12 @@ class Live:
 
     async def _follow(self, asked: _Asked, part: str, position: Position, write: _Write) -> None:
         await write(f"retry: 1000\n\n{part}")
+        is_marked = False
         while not self._is_over:
-            news = self._news
+            news, mark = self._news, self._mark
+            if is_marked != (mark is not None):
+                is_marked = mark is not None
+                await write(_event("current", "", {}) if mark is None else _event("stale", "", asdict(mark)))
             try:
                 part, position = await self._page(asked, position)
             except P2PLedgerError as error:

@@ -77,6 +77,12 @@ class Shelf:
         with suppress(StorageFailed), self.past() as past:
             past.catch_up(within_s)
 
+    def height(self) -> int:
+        """Return the height of the index; -1 while it is being made anew."""
+        with suppress(P2PLedgerError), self.past() as past:
+            return past.index.height
+        return -1
+
     def look(self, past: Past, height: int, token: Token | None, *, is_for_all: bool = False) -> Look:
         """For who has shown a token, or for a stranger. InvalidInput ``late_token`` or ``no_member``."""
         hint = "Make a token where the key of a member is: p2pledger web token --as NAME"

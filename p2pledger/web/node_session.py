@@ -20,10 +20,10 @@ from p2pledger.cluster.directory import ClusterState
 from p2pledger.cluster.node_health import NO_ANSWER
 from p2pledger.cluster.node_selection import health_of
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.server.config import load_config, load_genesis, load_keypair
+from p2pledger.server.config import ServerConfig, load_config, load_genesis, load_keypair
 from p2pledger.web.validator_proofs import Turns
 
-__all__ = ["Desk"]
+__all__ = ["Desk", "places_of"]
 
 _PATIENCE_S: Final = 5.0
 """For which a request waits for a node that is away."""
@@ -31,11 +31,18 @@ _PAUSE_S: Final = 1.0
 _HEALTH_S: Final = 1.0
 
 
+def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:
+    """Where a node on this machine listens now: a cluster's takes another port with each start."""
+    port, state = config.listen_port, ClusterState.load(config.directory.parent.parent)
+    if state is not None:
+        port = next((node.port for node in state.nodes if node.name == config.name and node.is_alive), port)
+    return [Place(config.listen_host, port, key)] if port else []
+
+
 class Desk:
     """``directory``: of the node."""
 
     def __init__(self, directory: Path) -> None:
-        self._directory = directory
         self._config, self.genesis = load_config(directory), load_genesis(directory)
         self._keypair = load_keypair(directory)
         self._keypair.unlock()
@@ -44,6 +51,7 @@ class Desk:
         self._found = trio.Event()
         self._asking_health = trio.Lock()
         self._health, self._health_s = (False, NO_ANSWER), float("-inf")
+        self._tried = trio.Event()
         self.long_work = trio.CapacityLimiter(2)
         """Held by whoever asks the node many questions for one answer."""
         self.turns = Turns()
@@ -65,19 +73,23 @@ class Desk:
                 ) as client:
                     self._client = client
                     self._found.set()
+                    self._tried.set()
                     await trio.sleep_forever()
             except (CannotConnect, NodeRefused, ValueError) as error:
                 if isinstance(error, P2PLedgerError):
                     self._trouble = error
+            self._tried.set()
             await trio.sleep(_PAUSE_S)
 
     def _places(self) -> Sequence[Place]:
-        """Where the node listens now: a cluster's takes another port with each start."""
-        key, host, port = self._keypair.public_key, self._config.listen_host, self._config.listen_port
-        state = ClusterState.load(self._directory.parent.parent)
-        if state is not None:
-            port = next((node.port for node in state.nodes if node.name == self._config.name and node.is_alive), port)
-        return [Place(host, port, key)] if port else []
+        return places_of(self._config, self._keypair.public_key)
+
+    async def client_if_running(self) -> Client | None:
+        """Like ``client``, but try only once."""
+        await self._tried.wait()
+        if self._client is None or not await self._client.try_reconnect():
+            return None
+        return self._client
 
     async def client(self) -> Client:
         """CannotConnect where the node is away."""
@@ -85,6 +97,7 @@ class Desk:
             await self._found.wait()
             assert self._client is not None
             await self._client.reconnect()  # which does nothing where the session is open
+            self._client.seen_height = 0  # It has one node, which may have been put back to a snapshot.
             return self._client
         if self._client is None:
             raise self._trouble

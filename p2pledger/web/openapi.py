@@ -18,7 +18,7 @@ __all__ = ["described"]
 
 def described(resources: Iterable[Resource]) -> dict[str, Any]:
     """The whole document."""
-    schemas: dict[str, Schema] = {"Problem": schema_of(Problem), "At": _AT}
+    schemas: dict[str, Schema] = {"Problem": schema_of(Problem), "At": _AT, "Stale": _STALE}
     paths: dict[str, Any] = {}
     for one in resources:
         for name, schema in components(one.answer).items():
@@ -49,6 +49,17 @@ _AT: Schema = {
     },
     "required": ["height", "block", "time"],
 }
+_STALE: Schema = {
+    "type": "object",
+    "description": "Present if the answer may be out of date. The header P2PLedger-Stale then has the reason too.",
+    "properties": {
+        "node": {"type": "string"},
+        "reason": {"type": "string", "examples": ["cut_off"]},
+        "height": {"type": "integer"},
+        "age_ms": {"type": ["integer", "null"]},
+    },
+    "required": ["node", "reason", "height", "age_ms"],
+}
 _AT_PARAMETER = {
     "name": "at",
     "in": "query",
@@ -62,7 +73,10 @@ _PROBLEM = {
 }
 _LIVE = {
     "operationId": "live",
-    "summary": "Server-Sent Events: block (BlockLine), and of one account moved (Moved) and changed (Changed).",
+    "summary": (
+        "Server-Sent Events: block (BlockLine), stale (Stale) and current, and of one account moved (Moved) and "
+        "changed (Changed)."
+    ),
     "tags": ["Events"],
     "parameters": [
         {"name": name, "in": place, "description": text, "schema": {"type": "string"}}
@@ -120,6 +134,7 @@ def _content(one: Resource) -> Schema:
         "properties": {
             "schema": {"type": "string", "const": one.schema},
             "at": {"$ref": "#/components/schemas/At"},
+            "stale": {"$ref": "#/components/schemas/Stale"},
             **properties,
         },
         "required": ["schema", "at", *answer["required"]],

@@ -15,6 +15,7 @@ from p2pledger.storage.errors import StorageFailed
 from p2pledger.web.app import application
 from p2pledger.web.connections import serve_http
 from p2pledger.web.draft_store import Tray
+from p2pledger.web.freshness import Watch
 from p2pledger.web.guard import Reach
 from p2pledger.web.live import Live
 from p2pledger.web.node_files import Shelf
@@ -46,7 +47,8 @@ async def serve(
         listener.close()
         raise
     await trio.to_thread.run_sync(shelf.catch_up, _CAUGHT_UP_WITHIN_S)
-    live, desk = Live(shelf), Desk(directory)
+    desk = Desk(directory)
+    live = Live(shelf, Watch(shelf, desk))
     tray = Tray(directory / DRAFTS_FOLDER)
     app = application(shelf, desk, tray, live, reach, at_once=_AT_ONCE)
 

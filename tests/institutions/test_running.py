@@ -170,6 +170,32 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     assert [peer["root"] for peer in market.healthy("S2")["peers"]] == ["same"]
 
 
+def test_a_client_leaves_a_validator_that_lost_its_seat_and_learns_its_successor(market: Market) -> None:
+    market.init("A", *KEEPER)
+    market.at("K", "node", "init", "K", "--kind", "client", "--role", "bank")
+    market.found(["A", "K"], *QUICK)
+    market.init("B", "--role", "bank")
+    market.at("B", "node", "join", market.network)
+    market.start("A", "B")
+    market.healthy("A")
+    issue_cash(market)
+    pay(market, "A", "A", "K", 10)
+    with sync.connect(market.home / "K") as ledger:  # It knows only A.
+        vote_in(market, "B", "A")
+        market.healthy("B")
+        eventually(lambda: "B" in [one.name for one in Institution.load(market.home / "A").contacts()])
+        (market.home / "A" / "admission.toml").write_text('title="t"\n[[change]]\ndo="unseat_validator"\nname="A"')
+        vote_in(market, "A", "BA")
+        eventually(lambda: "its seat has ended" in market.said("A"))
+        for _ in range(6):  # After another epoch A gets no more blocks.
+            ledger.transfer("K", "B", CASH, 1).check()
+        assert ledger.holdings("K") == {CASH: 4}
+    eventually(lambda: market.tried("K", "holdings", "K", "--node", "A").code == 6)
+    assert "has no seat" in market.tried("K", "holdings", "K", "--node", "A", "--allow-stale").talk
+    market.stop("A")
+    pay(market, "K", "K", "B", 1)
+
+
 def test_anybody_follows_a_public_network_and_finds_its_own_state_forged(market: Market) -> None:
     market.init("A", *KEEPER)
     market.found(["A"], "--profile", "public", "--engine", "simplex")

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from p2pledger import LightClient
+from p2pledger import LightClient, allow_stale
 from p2pledger.api.client import RequestFailed
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.votes import Certificate, vote_message
@@ -33,7 +33,7 @@ async def test_it_checks_a_pruned_node_keeps_little_and_never_goes_back(tmp_path
             await light.header(client, 2)
     assert path.stat().st_size < 400
     async with started(grown(tmp_path, FOUNDER)) as server, client_of(server, FOUNDER) as client:
-        with pytest.raises(P2PLedgerError, match="is known to be final"):
+        with allow_stale(), pytest.raises(P2PLedgerError, match="is known to be final"):
             await LightClient(GENESIS, path).sync(client)
     with pytest.raises(BadConfiguration, match="another network"):
         LightClient(genesis_of(2), path)

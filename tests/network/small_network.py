@@ -29,6 +29,7 @@ from p2pledger.network.effects import (
     TimerFired,
 )
 from p2pledger.network.peer import Peer
+from p2pledger.network.reads import WAIT_MS
 from p2pledger.network.routes import Routing
 from p2pledger.node.archive import Recovery
 from p2pledger.primitives.chain.blocks import Block
@@ -36,6 +37,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register,
 from p2pledger.primitives.chain.messages import (
     Answer,
     Follow,
+    MarkedAnswer,
     Message,
     Progress,
     Query,
@@ -70,6 +72,7 @@ MEMBERS = tuple(Member(name, Policy.of(CLIENT_KEY.public_key)) for name in ("CSD
 ACCOUNTS = {member.name: member.account for member in MEMBERS}
 CLIENT_SESSION = 100
 _HASHES_PER_MS = 16
+_ANSWERS = (Answer, MarkedAnswer)
 
 
 def genesis_of(
@@ -340,11 +343,17 @@ class SmallNetwork:
     def submit(self, number: int, *transactions: bytes) -> None:
         self.step(number, Received(CLIENT_SESSION, Submit(7, transactions).encode()))
 
-    def query(self, number: int, kind: str, *arguments: object) -> Answer:
+    def query(self, number: int, kind: str, *arguments: object) -> Answer | MarkedAnswer:
+        before = len(self.heard)
         self.step(number, Received(CLIENT_SESSION, Query(9, kind, arguments).encode()))
         self.run(0)
+        for _ in range(WAIT_MS + 1):  # The node may have to ask the others first.
+            if answers := [at for at in range(before, len(self.heard)) if isinstance(self.heard[at][2], _ANSWERS)]:
+                self.heard.append(self.heard.pop(answers[-1]))
+                break
+            self.run(1)
         answer = self.heard.pop()[2]
-        assert isinstance(answer, Answer)
+        assert isinstance(answer, _ANSWERS)
         return answer
 
     def receive(self, number: int, sender: int, payload: bytes) -> None:

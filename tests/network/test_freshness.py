@@ -2,10 +2,21 @@
 
 import pytest
 
-from p2pledger.network.effects import ProbeWanted
-from p2pledger.network.freshness import MAX_AGE_MS
+from p2pledger.network.effects import CLIENT, Identity, ProbeWanted, SessionOpened
+from p2pledger.network.freshness import KEEP_MS, MAX_AGE_MS
+from p2pledger.network.queries import KINDS
+from p2pledger.network.reads import WAIT_MS
 from p2pledger.primitives.chain.messages import Confirmation
-from tests.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
+from p2pledger.primitives.responses.freshness import OF_THE_PRESENT
+from tests.network.small_network import (
+    ACCOUNTS,
+    CLIENT_KEY,
+    CLIENT_SESSION,
+    NODE_KEYS,
+    SmallNetwork,
+    chain_genesis,
+    genesis_of,
+)
 
 
 def founded(genesis=None, *, version=2, **options):
@@ -100,3 +111,44 @@ def test_one_liar_makes_a_validator_neither_stale_nor_current():
     assert not network.peers[0].freshness.is_current(network.now_ms)
     network.receive(0, 3, Confirmation(network.now_ms + 1, 0, 0, ()).encode())
     assert [ending.code for _, ending in network.ended] == ["unasked"]
+
+
+def with_new_client(network):
+    network.step(0, SessionOpened(CLIENT_SESSION, Identity(CLIENT_KEY.public_key, CLIENT, "client", 2)))
+    return network
+
+
+def test_only_the_first_read_waits_and_the_network_falls_silent_after_the_last():
+    network = with_new_client(founded())
+    waits_ms = []
+    for _ in range(4):
+        before_ms = network.now_ms
+        answer = network.query(0, "holdings", ACCOUNTS["A"])
+        assert (answer.code, answer.stale, answer.height) == ("", "", network.heights()[0])
+        waits_ms.append(network.now_ms - before_ms)
+        network.run(KEEP_MS - 1_000)
+    assert waits_ms == [2, 0, 0, 0]
+    network.run(MAX_AGE_MS)
+    assert network.is_quiet
+
+
+def test_every_query_about_the_present_is_marked_and_only_the_first_waits():
+    assert set(KINDS) - OF_THE_PRESENT == {
+        *("status", "head", "forks", "storage", "index"),  # about the node
+        *("block", "batch", "transactions", "turns", "snapshot"),  # about the past
+    }
+    network = with_new_client(founded())
+    split(network, 0)
+    before_ms = network.now_ms
+    assert {network.query(0, kind).stale for kind in sorted(OF_THE_PRESENT)} == {"cut_off"}
+    assert network.now_ms - before_ms == WAIT_MS
+    assert network.query(0, "holdings", ACCOUNTS["A"]).result[1]
+
+
+@pytest.mark.parametrize(("minority", "code"), [((0,), "stale"), ((0, 1), "")])
+def test_a_released_client_is_refused_if_the_others_could_have_made_a_block(minority, code):
+    network = founded()
+    split(network, *minority)
+    assert network.query(0, "holdings", ACCOUNTS["A"]).code == code
+    assert network.query(0, "index").code == (code or "no_index")
+    assert network.query(0, "status").code == ""

@@ -483,6 +483,7 @@ def test_the_rule_that_refuses_is_told_with_the_outcome_wherever_one_asks(networ
 
 def test_only_checks_and_kept_submissions_may_overtake_a_commit(network: SmallNetwork) -> None:
     peer = network.peers[0]
+    network.query(0, "current")
 
     def overtakes(message) -> list[bool]:
         effects = peer.step(Received(CLIENT_SESSION, message.encode()), network.now_ms)

@@ -140,6 +140,7 @@ def sample_messages() -> list[messages.Message]:
         messages.Answer(4, "", ((BOND, 5, 6),)),
         messages.Progress(messages.ProgressStatus.REVERTED, 8, 1_500_000_000_000, b"i" * 64, b"c" * 8),
         messages.Follow(True),
+        messages.MarkedAnswer(4, "", ((BOND, 5, 6),), 8, "cut_off", 6_000),
         messages.Probe(1_500_000_000_000, 16),
         messages.Confirmation(1_500_000_000_000, 8, 9, ((ALICE, 250),)),
     ]

@@ -64,7 +64,7 @@ def test_exit_codes_mean_what_they_meant() -> None:
     codes = {name: value for name, value in vars(ExitCode).items() if name.isupper()}
     assert codes == {
         "OK": 0, "FAILED": 1, "USAGE": 2, "CONFIGURATION": 3, "UNREACHABLE": 4, "TIMEOUT": 5, "INTERNAL": 70,
-        "INTERRUPTED": 130,
+        "STALE": 6, "INTERRUPTED": 130,
     }  # fmt: skip
     table = (REPOSITORY / "docs/reference/commands.md").read_text(encoding="utf-8")
     assert [code for code in codes.values() if f"| {code} | " not in table] == []

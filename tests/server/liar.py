@@ -6,7 +6,7 @@ from typing import Any
 
 from p2pledger.network.effects import Effect, Event, Received, Send
 from p2pledger.network.peer import Peer
-from p2pledger.primitives.chain.messages import Answer, Query, decode_message
+from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, decode_message
 from p2pledger.server.running import MakePeer
 
 
@@ -26,10 +26,15 @@ def lying(kind: str, lie: Callable[..., tuple[Any, ...]]) -> MakePeer:
                     asked.add((event.session, query.request))
             return [falsified(effect) for effect in super().step(event, now_ms, more=more)]
 
+        def look_around(self, now_ms: int) -> list[Effect]:
+            return [falsified(effect) for effect in super().look_around(now_ms)]
+
     def falsified(effect: Effect) -> Effect:
         if isinstance(effect, Send):
             message = decode_message(effect.payload)
-            if isinstance(message, Answer) and not message.code and (effect.session, message.request) in asked:
+            is_answer = isinstance(message, Answer | MarkedAnswer)
+            if is_answer and not message.code and (effect.session, message.request) in asked:
+                asked.remove((effect.session, message.request))
                 return replace(effect, payload=replace(message, result=lie(*message.result)).encode())
         return effect
 

@@ -46,7 +46,7 @@ def _events(response: HTTPResponse) -> Iterator[dict[str, Any]]:
         if name:
             fields[name] = value
         elif "event" in fields:
-            yield {**json.loads(fields["data"]), "event": fields["event"], "id": fields["id"]}
+            yield {**json.loads(fields["data"]), "event": fields["event"], "id": fields.get("id")}
             fields = {}
 
 

@@ -119,7 +119,10 @@ def export(
         from p2pledger.cli.holdings.followed_export import report
         from p2pledger.data import follow as following
 
-        with selected(directory, node, reader, first, "", asset, party, must_be_current=once) as (folder, source):
+        with selected(directory, node, reader, first, "", asset, party, must_be_current=once, is_followed=not once) as (
+            folder,
+            source,
+        ):
             chosen = source.selection
         if first and not first.strip().isdecimal() and chosen.first > chosen.last:
             raise InvalidInput(f"there is no block from {first} on yet", hint="Give a height", code="usage")

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from p2pledger.cli.marks import stale_field
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, say, table
 from p2pledger.cli.shared.names import account_named_by, known_names
@@ -202,7 +203,7 @@ def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:
         }
         for span in found.spans
     ]
-    head = {"schema": "p2pledger.statement/1", "adds_up": not found.faults, "spans": spans}
+    head = {"schema": "p2pledger.statement/1", "adds_up": not found.faults, "spans": spans, **stale_field()}
     sys.stdout.write(json.dumps(head, ensure_ascii=False)[:-1])
     balances = (plain(each, name=called.get(each.account, "")) for each in found.balances)
     movements = (plain(line, time=time_text(line.time_ms)) for line in found.lines())

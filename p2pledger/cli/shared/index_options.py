@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from p2pledger.cli.marks import note, stale_field
 from p2pledger.cli.output import say
+from p2pledger.cli.shared.local_node import check_current, ends_earlier
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -63,11 +65,16 @@ def selected(
     party: str = "",
     *,
     must_be_current: bool = False,
+    is_followed: bool = False,
 ) -> Iterator[tuple[Path, Source]]:
-    """The folder of the node, and the part of its index that the options name."""
+    """The folder of the node, and the part of its index that the options name.
+
+    ``is_followed``: the caller goes on as blocks come, so the node need not be current now.
+    """
     from p2pledger.cluster.consortium import Consortium, load_genesis
     from p2pledger.data.source import Selection, Source
     from p2pledger.ledger.books import Books
+    from p2pledger.primitives.responses.freshness import Staleness
     from p2pledger.reports.names import find_party
     from p2pledger.server.index.past import Past
     from p2pledger.web.launcher import folder_of
@@ -76,6 +83,9 @@ def selected(
     folder = folder_of(directory, node)
     key = Consortium.load(directory).keypair(reader).public_key if reader else b""
     with closing(Past.wait_beside(folder, _PATIENCE_S)) as past:
+        is_of_the_present = not is_followed and not ends_earlier(past, last)
+        if is_of_the_present:
+            check_current(folder, past)
         final = past.catch_up(_PATIENCE_S)
         newest = past.index.height
         if newest < final:
@@ -83,6 +93,8 @@ def selected(
             if must_be_current:
                 raise InvalidInput(behind, hint=_CATCH_UP, code="index_behind")
             say(f"{behind}; it catches up while its node runs")
+            if is_of_the_present:
+                note(Staleness(folder.name, "index_behind", newest))
         books = Books(past.index.at(newest))
         named = _asset(books, asset) if asset else b""
         account = find_party(books, party) if party else b""
@@ -144,7 +156,9 @@ def _moment(past: Past, kind: str, number: int, register: bytes, final: int) -> 
 
 def emit_many(schema: str, values: dict[str, Any], name: str, items: Iterable[Any]) -> None:
     """As ``emit``, with a last field that may be too long for memory."""
-    sys.stdout.write(json.dumps({"schema": schema, **values, name: []}, ensure_ascii=False).removesuffix("]}"))
+    sys.stdout.write(
+        json.dumps({"schema": schema, **values, **stale_field(), name: []}, ensure_ascii=False).removesuffix("]}")
+    )
     for number, item in enumerate(items):
         sys.stdout.write((", " if number else "") + json.dumps(item, ensure_ascii=False))
     print("]}", flush=True)

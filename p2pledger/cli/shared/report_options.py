@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from p2pledger.cli.marks import stale_field
 from p2pledger.cli.output import say, table
+from p2pledger.cli.shared.local_node import check_current, ends_earlier
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
@@ -68,6 +70,8 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
     folder = folder_of(directory, node)
     keypair = Consortium.load(directory).keypair(member) if member else load_keypair(folder)
     with closing(Past.wait_beside(folder, _PATIENCE_S)) as past:
+        if not ends_earlier(past, last):
+            check_current(folder, past)
         final = past.catch_up(_PATIENCE_S)
         reached = past.index.height
         after, height = period_of(past, first, last) if reached >= 0 else (0, reached)
@@ -110,7 +114,7 @@ def print_lines(
 ) -> None:
     """Dataclasses of one kind as json, csv or table, as they come. ``hidden``: fields that a table leaves out."""
     if form == "json":
-        head = json.dumps({"schema": f"p2pledger.{schema}/1", **about}, ensure_ascii=False)
+        head = json.dumps({"schema": f"p2pledger.{schema}/1", **about, **stale_field()}, ensure_ascii=False)
         sys.stdout.write(f'{head[:-1]}, "lines": [')
         for number, line in enumerate(lines):
             sys.stdout.write(f"{', ' if number else ''}{json.dumps(plain(line), ensure_ascii=False)}")

@@ -161,7 +161,7 @@ def _known(file: Path, directory: Path, node: str) -> Draft:
 
     async def ask(remote: Remote) -> tuple[Names, int]:
         async with remote.connect(node=node) as client:
-            return await known_names(client, remote), (await client.status()).final_height
+            return await known_names(client, remote), await client.final_height()
 
     try:
         remote = Remote(directory)

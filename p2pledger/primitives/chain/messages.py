@@ -48,6 +48,7 @@ __all__ = [
     "Confirmation",
     "Follow",
     "HavePayloads",
+    "MarkedAnswer",
     "MeshLink",
     "Message",
     "MissingBatches",
@@ -447,6 +448,23 @@ class Answer(Message):
     result: Annotated[tuple[Value, ...], within(0, _MAX_RESULTS)]
 
 
+@dataclass(frozen=True, slots=True)
+class MarkedAnswer(Message):
+    """An ``Answer`` to a query about the present, from the state after ``height``. (Wire version 2.)
+
+    ``stale`` is empty if the node is current. Otherwise it is the reason, and ``age_ms`` is the time since a quorum
+    last confirmed the node, or 0 if none has.
+    """
+
+    type: ClassVar[int] = 52
+    request: int
+    code: Annotated[str, within(0, 64)]
+    result: Annotated[tuple[Value, ...], within(0, _MAX_RESULTS)]
+    height: int
+    stale: Annotated[str, within(0, 32)]
+    age_ms: int
+
+
 class ProgressStatus(IntEnum):
     """What is known of a transaction before it is final."""
 
@@ -526,6 +544,7 @@ _MESSAGES: Final[dict[int, type[Message]]] = {
         Settled,
         Query,
         Answer,
+        MarkedAnswer,
         Progress,
         Follow,
     )

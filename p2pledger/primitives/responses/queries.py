@@ -21,6 +21,7 @@ __all__ = [
     "AssetsAnswer",
     "BatchAnswer",
     "BlockAnswer",
+    "CurrentAnswer",
     "ForkLine",
     "ForksAnswer",
     "HeadAnswer",
@@ -100,6 +101,14 @@ class NodeStatus(Reply):
     given_up: int
     questions_refused: int
     offences: int
+
+
+@dataclass(frozen=True, slots=True)
+class CurrentAnswer(Reply):
+    """The final height of a node. The mark of the answer says whether that is the network's."""
+
+    height: int
+    takes_submissions: bool
 
 
 @dataclass(frozen=True, slots=True)

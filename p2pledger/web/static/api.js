@@ -23,6 +23,9 @@ function target(path, parameters = {}) {
 export const token = () => sessionStorage.getItem("token") ?? "";
 export const setToken = (text) => sessionStorage.setItem("token", text.trim());
 
+/** The frame shows a warning while the node is not current. */
+export const markStale = (isStale) => document.body.toggleAttribute("data-stale", isStale);
+
 async function answer(path, parameters, { headers = {}, ...options } = {}) {
   const allowed = token() ? { ...headers, Authorization: `Bearer ${token()}` } : headers;
   let response;
@@ -32,6 +35,7 @@ async function answer(path, parameters, { headers = {}, ...options } = {}) {
     if (error.name === "AbortError") throw error;
     throw new Problem({ code: "no_connection", detail: "" });
   }
+  if (path !== "live") markStale(response.headers.has("P2PLedger-Stale"));
   if (response.ok) return response;
   const problem = await response.json().catch(() => ({}));
   throw new Problem({ code: problem.code ?? "failed", detail: problem.detail ?? `${response.status}`, hint: problem.hint });

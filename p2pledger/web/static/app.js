@@ -92,6 +92,7 @@ function drawFrame(status) {
     h("nav", { class: "pages", "aria-label": t("menu") },
       MENU.map((name) => h("a", { href: address(name), "aria-current": name === current && "page" }, t(`menu.${name}`)))),
     healthBanner(),
+    h("div", { class: "stale", role: "alert" }, h("p", {}, t("stale"))),
     at() && h("div", { class: "past", role: "status" },
       h("p", {}, status && [t("past.shown", { height: number(status.at.height) }), " (", time(status.at.time), ") "], h("a", { href: here({ at: null }) }, t("past.leave")))));
   show(footer, h("span", {}, t("footer.times", { zone: timeZone() })), h("a", { href: "api/v1/openapi.json" }, t("footer.api")));

@@ -2,7 +2,7 @@
 // token, and only while somebody looks: a browser has six connections to a server for all its tabs together.
 
 import { at } from "./address.js";
-import { stream } from "./api.js";
+import { markStale, stream } from "./api.js";
 
 const blocks = new EventTarget();
 let listeners = 0;
@@ -19,6 +19,13 @@ async function read(signal) {
       for (let unread = "", chunk; !(chunk = await reader.read()).done;) {
         const events = (unread + chunk.value).split("\n\n");
         unread = events.pop();
+        for (const event of events) {
+          if (event.startsWith("event: stale\n")) markStale(true);
+          if (event.startsWith("event: current\n")) {
+            markStale(false);
+            blocks.dispatchEvent(new CustomEvent("block"));
+          }
+        }
         for (const event of events.filter((each) => each.startsWith("event: block\n"))) {
           blocks.dispatchEvent(new CustomEvent("block", { detail: JSON.parse(event.slice(event.indexOf("\ndata: ") + 7)) }));
         }

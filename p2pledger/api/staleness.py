@@ -1,0 +1,82 @@
+"""A read fails if no node is current, unless the caller accepts a stale answer.
+
+with p2pledger.allow_stale() as marks:
+    holdings = await ledger.holdings("broker-1")
+if marks:
+    print("may be out of date:", marks[-1])
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Final
+
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.responses.freshness import STALE, Staleness
+
+_MAX_MARKS: Final = 1_024
+_accepting: ContextVar[Callable[[Staleness], None] | None] = ContextVar("accepting", default=None)
+
+
+class StaleAnswer(P2PLedgerError):
+    """No node that could be reached is current. ``mark`` describes the last one that answered."""
+
+    code = STALE
+    exit_code = 6
+
+    def __init__(self, mark: Staleness) -> None:
+        hint = "Try again, ask another node, or accept an old answer: --allow-stale, or p2pledger.allow_stale()"
+        super().__init__("the answer may be out of date", why=str(mark), hint=hint)
+        self.mark = mark
+
+
+@contextmanager
+def allow_stale(on_mark: Callable[[Staleness], None] | None = None) -> Iterator[list[Staleness]]:
+    """Within this block, reads return a stale answer if no node is current, instead of raising ``StaleAnswer``.
+
+    The list gets a mark for each such answer (the newest 1,024), and so does ``on_mark``. The block covers the task or
+    thread that enters it and the tasks started in it, with all three clients.
+    """
+    marks: list[Staleness] = []
+
+    def note(mark: Staleness) -> None:
+        marks.append(mark)
+        del marks[:-_MAX_MARKS]
+        if on_mark is not None:
+            on_mark(mark)
+
+    token = _accepting.set(note)
+    try:
+        yield marks
+    finally:
+        _accepting.reset(token)
+
+
+def is_allowed() -> bool:
+    return _accepting.get() is not None
+
+
+def accept(mark: Staleness) -> None:
+    """Hand a mark to the enclosing ``allow_stale``. Raises ``StaleAnswer`` if there is none."""
+    note = _accepting.get()
+    if note is None:
+        raise StaleAnswer(mark)
+    note(mark)
+
+
+@contextmanager
+def preparing() -> Iterator[None]:
+    """For the reads that prepare a transaction. A stale state will do, since the ledger validates the transaction.
+
+    An error such as an unknown account is an answer, however, and must not rest on a stale state.
+    """
+    outer = _accepting.get()
+    with allow_stale(outer) as marks:
+        try:
+            yield
+        except InvalidInput as error:
+            if marks and outer is None:
+                raise StaleAnswer(marks[-1]) from error
+            raise

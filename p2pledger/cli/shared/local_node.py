@@ -1,0 +1,71 @@
+"""Asks a node on this machine whether it is current, for the commands that read its files."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from p2pledger.cli.marks import note
+
+if TYPE_CHECKING:
+    from p2pledger.server.index.past import Past
+
+_WRITTEN_WITHIN_S: Final = 2.0
+
+
+def ends_earlier(past: Past, last: str) -> bool:
+    """Return whether a period that ends at this height, time or day lies wholly in the index."""
+    from p2pledger.api.index import read_moment
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.server.index.past import NotKept
+
+    if not last or past.index.height < 0:
+        return False
+    try:
+        kind, number = read_moment(last)
+        if kind == "height":
+            return number <= past.index.height
+        return past.moment(kind, number, b"", final=past.index.height).height < past.index.height
+    except (InvalidInput, NotKept):
+        return False  # The command reports it.
+
+
+def check_current(folder: Path, past: Past) -> None:
+    """Raise StaleAnswer if the node runs and is not current. The files of a stopped node are read with a mark."""
+    import trio
+
+    from p2pledger.api.client import Client
+    from p2pledger.api.failover import PATIENCE_S, SILENCE_S
+    from p2pledger.api.staleness import StaleAnswer
+    from p2pledger.primitives.errors import P2PLedgerError
+    from p2pledger.primitives.keys import Keypair
+    from p2pledger.primitives.responses.freshness import Staleness
+    from p2pledger.server.config import KEY_FILE, load_config, load_keypair
+    from p2pledger.signers.passphrases import configured
+    from p2pledger.web.node_session import places_of
+
+    config, keypair = load_config(folder), load_keypair(folder)
+
+    async def ask() -> int | None:
+        for place in places_of(config, keypair.public_key):
+            with trio.move_on_after(PATIENCE_S + 2 * SILENCE_S):
+                try:
+                    async with Client.connect(
+                        place.host, place.port, past.genesis, keypair, name=config.name, node_key=place.node_key
+                    ) as client:
+                        return await client.final_height()
+                except StaleAnswer:
+                    raise
+                except P2PLedgerError:
+                    break
+        return None
+
+    would_prompt = type(keypair) is not Keypair and not keypair.is_external and not configured(folder / KEY_FILE)
+    height = None if would_prompt else trio.run(ask)
+    if height is None:
+        note(Staleness(config.name, "unchecked" if would_prompt else "unreachable", past.finals.newest_durable()))
+        return
+    until_s = time.monotonic() + _WRITTEN_WITHIN_S
+    while past.finals.newest_durable() < height and time.monotonic() < until_s:
+        time.sleep(0.02)
