@@ -169,15 +169,15 @@ class VotingTalk(Talk):
     def _receive_chain(self, session: PeerSession, datas: tuple[bytes, ...], data: bytes) -> None:
         """Linked blocks, of which the last must be proved final, or be the base of a restart."""
         blocks = [Block.decode(block) for block in datas]
+        certificate = self._certificate(data) if data else None
         require_linked(blocks)
         restart = self._node.pending_restart
-        if not data:
+        if certificate is None:
             if not any(blocks[-1].id == each.blocks[0].header.parent for each in self._host.genesis.restarts):
                 raise PeerFault("a piece of the chain has no certificate", code="bad_chain")
             if restart is not None and blocks[-1].height == restart.base_height:
                 self._take_piece(session, blocks, None)
             return
-        certificate = self._certificate(data)
         if certificate.kind is not VoteKind.FINALISE or certificate.block != blocks[-1].id:
             raise PeerFault("a piece of the chain is not proved by its certificate", code="bad_chain")
         if any(self._host.genesis.excludes(block.header) for block in blocks):
