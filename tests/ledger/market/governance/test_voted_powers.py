@@ -229,6 +229,7 @@ def test_only_classified_code_writes_the_rows_that_hold_powers():
     writing = re.compile(rf"books\.put\(\s*(?:{rows}),|books\.put_seats\(")
     writers = {path for path in source.rglob("*.py") if writing.search(path.read_text(encoding="utf-8"))}
     assert {"/".join(path.parts[-2:]) for path in writers} == {
+        "ledger/restarts.py",
         "conditions/permissions.py",
         "governance/changes.py",
         "governance/keepers.py",
