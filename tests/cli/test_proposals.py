@@ -11,7 +11,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.operations import Names
 
 MANUAL = (Path(__file__).parents[2] / "docs/operating/governance.md").read_text(encoding="utf-8")
-ADMISSION, CHOICE = re.findall(r"```toml\n(.*?)```", MANUAL, re.S)
+ADMISSION, CHOICE, SUCCESSION = re.findall(r"```toml\n(.*?)```", MANUAL, re.S)
 
 
 def read(path, data):
@@ -98,3 +98,8 @@ def test_a_cluster_is_governed(p2pledger, indexed_place, tmp_path):
     run("proposal", "withdraw", 3, "--by", "CCDC")
     assert "withdrawn" in run("proposal", "show", 3, "--wait", code=1).data
     assert "beyond_powers" in run("proposal", "decree", "--set", "due_per_block=9", "--by", "CCDC", code=1).data
+
+
+def test_the_manual_s_succession_is_a_proposal(tmp_path: Path) -> None:
+    text = SUCCESSION.replace('"CSDC"', f'"{"1" * 64}"').replace('"CCDC"', f'"{"2" * 64}"')
+    assert len(read(tmp_path / "p.toml", text.encode()).options[0].changes) == 2
