@@ -50,6 +50,7 @@ from tests.ledger.market import test_servicing as servicing
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, OTHER_CASH, SHARE, World, account, founded, with_money
 from tests.ledger.market.netting import house
+from tests.ledger.market.test_indexes import without_indexes
 from tests.ledger.market.test_servicing import told
 from tests.ledger.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, matched, settle, state
 
@@ -227,6 +228,16 @@ def test_a_penalty_waits_for_the_price_of_its_day_however_long() -> None:
     run(world, at(TODAY + 43))
     assert charges(world)[2][2:] == (70_00, "paid")
     assert next_due_ms(world.version) is None
+
+
+def test_a_missing_price_has_the_same_deadline_without_the_indexes() -> None:
+    """In the minute after a cut-off, a new penalty has a task of its own, which is no deadline for an older price."""
+    world = market(greatest_age=0)
+    sold(world)
+    run(world, at(TODAY + 2, 16) + 1_000)
+    indexed = tasks(world, SSE)["publish_value"]
+    world.version = without_indexes(world.version)
+    assert tasks(world, SSE)["publish_value"] == indexed
 
 
 def test_whatever_the_market_publishes_nobody_is_debited_beyond_his_mandate() -> None:

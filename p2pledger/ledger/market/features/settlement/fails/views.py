@@ -17,6 +17,7 @@ from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, option
 from p2pledger.ledger.market.reading.budget import Pager
 from p2pledger.ledger.market.reading.indexes import EVERYBODY
 from p2pledger.ledger.tables import PART_KEY_WIDTH
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.fails import CategoryLine, FailRules, Penalties, PenaltyLine
@@ -105,10 +106,10 @@ def unpriced_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Return the tasks of these accounts as publishers. Other accounts read no penalty."""
     if not any(accounts.intersection(row.terms.publishers) for _, row in read.books.rows(FailRulesRow)):
         return iter(())
-    if not read.has_indexes:
+    if not read.place.has(Gate.VIEW_INDEXES):
         return price_tasks(read, read.scheduled(DueKind.ASSESS_PENALTIES), accounts)
-    items = []
-    for identifier in {key[1:33]: None for key, _ in read.indexed(UNPRICED_PENALTIES, {EVERYBODY})}:
+    items, unpriced = [], read.queued(UNPRICED_PENALTIES, {EVERYBODY}, DueKind.ASSESS_PENALTIES)
+    for identifier in {key[1:33]: None for key, _ in unpriced}:
         calendar = require_calendar(read.books, require_instruction(read.books, identifier).calendar)
         items.append(DueItem(after_cut_off_ms(calendar, read.place.time_ms), DueKind.ASSESS_PENALTIES, identifier))
     return price_tasks(read, sorted(items, key=attrgetter("time_ms")), accounts)
