@@ -274,12 +274,13 @@ class Day:
                     traders.start_soon(self.trade, ledger, name)
                 await self.disturb(seconds)
                 self.is_over = True
+            await self.change_seats("")  # The node with the index may be the one without a seat.
             self.say("the faults are over")
             await self.until("the last event", lambda: len(self.books.events) >= len(self.books.of(BROKERS[0])))
             readers.cancel_scope.cancel()
         last = max(height for _, height in self.books.finals)
         for name in cluster.nodes:
-            for account in BROKERS if name != self.unseated else ():
+            for account in BROKERS:
                 with trio.fail_after(PATIENCE_S):
                     while True:
                         read = await self.read(tied[name], name, account, may_be_stale=False)

@@ -205,3 +205,16 @@ def test_every_page_warns_while_the_node_is_not_healthy(page: Page) -> None:
     page.picture("unhealthy")
     page.run("told.ok = true")
     page.until(f"{warning} === ''")
+
+
+def test_a_page_warns_while_its_responses_are_marked_stale(page: Page) -> None:
+    is_shown = "return document.querySelector('.stale').checkVisibility()"
+    page.open("?network")
+    page.until(f"{is_shown} === false")
+    page.run(
+        "const real = fetch; window.fetch = async (path, options) => { const response = await real(path, options);"
+        "return new Response(response.body, { status: response.status, headers: { 'P2PLedger-Stale': 'cut_off' } }) }"
+    )
+    page.go("?members")
+    page.until(is_shown)
+    assert "may be out of date" in page.text(".stale")
