@@ -42,6 +42,7 @@ td.words { overflow-wrap: break-word; } table:not(.turned) td.words { min-width:
 small { white-space: nowrap; opacity: .75; }
 .facts td { overflow-wrap: anywhere; } .facts td:first-child { min-width: 12rem; }
 td table td, td table th { border: none; padding: 0 .8rem 0 0; }
+.facts td table td { overflow-wrap: break-word; }
 pre { margin: 0; white-space: pre-wrap; }
 .wide { overflow-x: auto; }
 @media print { body { margin: 0; max-width: none; font-size: 11px; } table { font-size: 9px; }
@@ -80,7 +81,11 @@ def page(results: Results) -> str:
     )
     runs = list(results.runs())
     plots = "".join(PLOTS[results.kind](results, runs)) if results.kind in PLOTS else ""
-    summary = f"<h2>Summary</h2>{_facts(results.summary)}" if results.summary else ""
+    facts, comparison = dict(results.summary), ""
+    if results.kind == "year" and "comparison" in facts:  # It has a line for each view, so the plots come first.
+        day, rows = facts.pop("compared_day"), facts.pop("comparison")
+        comparison = f"<h2>Day {day:d} (before) and the last day (after)</h2><div class='wide'>{_table(rows)}</div>"
+    summary = f"<h2>Summary</h2>{_facts(facts)}" if facts else ""
     title = "p2pledger tune" if results.kind == "tune" else f"p2pledger bench {escape(results.kind)}"
     clock = "Times are wall-clock times of real processes; loopback is not a wide-area network."
     if results.kind == "year":
@@ -90,7 +95,7 @@ def page(results: Results) -> str:
         '<meta name="viewport" content="width=device-width">'
         f"<title>{title}</title><style>{_STYLE}</style></head><body>"
         f"<h1>{title}</h1>{partial}<p>{escape(results.note)}. {clock}</p>"
-        f"{summary}<h2>Results</h2><div class='wide'>{_table(results.rows)}</div>{plots}"
+        f"{summary}<h2>Results</h2><div class='wide'>{_table(results.rows)}</div>{plots}{comparison}"
         f"<h2>Machine</h2>{_facts(asdict(results.machine))}"
         f"<h2>Arguments</h2>{_facts(results.arguments)}</body></html>\n"
     )

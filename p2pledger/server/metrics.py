@@ -17,7 +17,7 @@ from typing import Final
 import h11
 import trio
 
-from p2pledger.ledger.state_size import TableSize
+from p2pledger.ledger.state_size import ROW_NAMES, TableSize
 from p2pledger.network.queries import NodeStatus
 from p2pledger.node.proposal_counts import OUTCOMES
 from p2pledger.primitives.chain.blocks import Header
@@ -139,7 +139,9 @@ def exposition(sample: Sample) -> str:
 
 def _table_labels(size: TableSize) -> str:
     table = size.table.name.lower()
-    return _labels(table=table) if size.kind is None else _labels(table=table, kind=str(size.kind))
+    if size.kind is None:
+        return _labels(table=table)
+    return _labels(table=table, kind=str(size.kind), row=ROW_NAMES.get((size.table, size.kind), ""))
 
 
 def _labels(**labels: str) -> str:

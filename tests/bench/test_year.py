@@ -75,7 +75,10 @@ def test_after_the_duplicate_window_only_prices_and_coupons_grow(tmp_path):
     assert read["netting"] == 0
     assert max(read.values()) < 10, read
     assert after["reports"]["feed"]["rows"] == 30
-    assert "Resident memory" in page(results)
+    assert results.summary["index_disk_per_trade_bytes"] == round(after["index_disk_mib"] * 2**20 / 360)
+    text = page(results)
+    assert text.index("Resident memory") < text.index("Day 11 (before)") < text.index("view tasks")
+    assert (">shared retired_ids<" in text, ">shared 60<" in text) == (True, False)
 
 
 @pytest.mark.slow

@@ -67,10 +67,10 @@ async def check_first_trade(
         Client.connect("127.0.0.1", node.port, consortium.genesis, keypair, name=trade.buyer) as client,
     ):
         first = _FirstTrade(trade, client, directory)
-        await run("sent again, it settles nothing", partial(first.send_again, business))
+        await run("the first trade, sent again, settles nothing", partial(first.send_again, business))
         if load_config(directory).index:
             await run("the index process starts", first.wait_for_index)
-            await run("its record", first.record, twice=True)
+            await run("the first trade's record", first.record, twice=True)
             await run("its statement", first.statement, twice=True)
             await run("its audit trail", first.trail, twice=True)
             await run("the proof of its trail", first.trail_proof, twice=True)

@@ -101,7 +101,8 @@ class _Year:
         """Play a day, check the holdings at its close, and return its figures."""
         plan, business, validator = self._plan, self.business, self._validator
         elapsed_s = time.monotonic() - self._began_s
-        left = f", about {elapsed_s / (day - 1) * (plan.days - day + 1) / 60:,.1f} minutes left" if day > 1 else ""
+        left_s = elapsed_s / (day - 1) * (plan.days - day + 1) if day > 1 else 0
+        left = f", about {left_s / 60:,.0f} min left" if left_s >= 60 else ""
         self._progress.say(f"day {day} of {plan.days}{left}")
         self._progress.show(day - 1, plan.days, (day - 1) * plan.trades)
         validator.call(Validator.take_work)  # Measuring the day before is not this day's work.

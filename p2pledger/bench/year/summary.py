@@ -11,6 +11,7 @@ from p2pledger.bench.plots import Line, plot
 from p2pledger.bench.results import Results
 from p2pledger.bench.year.plan import Plan
 from p2pledger.bench.year.timing import Timed
+from p2pledger.ledger.state_size import ROW_NAMES
 
 _Day = Mapping[str, Any]
 _MIB: Final = 2**20
@@ -20,6 +21,9 @@ _COLUMNS: Final = (
     *("restart_s", "block_longest_ms", "settled_in_bulk_share"),
 )
 _LINES_PER_PLOT: Final = 12
+_TABLE_NAMES: Final = {
+    f"{table.name} {kind}".lower(): f"{table.name} {name}".lower() for (table, kind), name in ROW_NAMES.items()
+}
 
 
 def rows_of(days: Sequence[_Day]) -> list[dict[str, Any]]:
@@ -42,6 +46,10 @@ def summary_of(plan: Plan, days: Sequence[_Day], compared: Mapping[str, Sequence
         "validator_peak_mib": round(days[-1]["validator_peak_mib"], 1),
         "generator_peak_mib": round(max(day["generator_mib"] for day in days), 1),
         **_retired_trade(plan, days),
+        **{
+            f"{part}_disk_per_trade_bytes": round(days[-1][f"{part}_disk_mib"] * _MIB / trades)
+            for part in (("store", "index") if plan.index else ("store",))
+        },
         "processor_time": [
             {"stage": stage, "us_per_trade": round(1e6 * sum(day["stages_s"][stage] for day in days) / trades, 1)}
             for stage in days[0]["stages_s"]
@@ -63,7 +71,8 @@ def summary_of(plan: Plan, days: Sequence[_Day], compared: Mapping[str, Sequence
             "refusal": after.refusal,
         }
         comparison.append(_compared(f"{name} (ms)", before.cpu_ms, after.cpu_ms) | counts)
-    beyond = ", ".join(row["figure"] for row in comparison if row["ratio"] > _TOLERANCE) or "nothing"
+    grown = [row for row in comparison if row["ratio"] > _TOLERANCE]
+    beyond = "; ".join(f"{row['figure']} from {row['before']:,g} to {row['after']:,g}" for row in grown) or "nothing"
     return {**summary, "compared_day": plan.compared_day, "comparison": comparison, "grew_over_20_percent": beyond}
 
 
@@ -101,7 +110,7 @@ def year_plots(results: Results, runs: Sequence[_Day]) -> Iterator[str]:
         points: dict[str, list[tuple[float, float]]] = {}
         for day in days:
             for name, values in day.get(group, {}).items():
-                points.setdefault(name, []).append((day["day"], values[column]))
+                points.setdefault(_TABLE_NAMES.get(name, name), []).append((day["day"], values[column]))
         lines = sorted((Line(name, tuple(each)) for name, each in points.items()), key=lambda line: -line.points[-1][1])
         for at in range(0, len(lines), _LINES_PER_PLOT):
             part = f" ({at // _LINES_PER_PLOT + 1})" if len(lines) > _LINES_PER_PLOT else ""
@@ -109,7 +118,7 @@ def year_plots(results: Results, runs: Sequence[_Day]) -> Iterator[str]:
 
     memory = {
         "validator": "validator_mib",
-        "its_state": "state_mib",
+        "state_alone": "state_mib",
         "index": "index_mib",
         "generator": "generator_mib",
     }
