@@ -21,7 +21,7 @@ _MOST_PAGES: Final = 10
 """Pages of instructions among which a mistyped reference is looked for."""
 _MOST_NAMED: Final = 5
 """Instructions that an error names."""
-_MAY_HAVE_RETIRED: Final = ". It may have retired: only a node with an index that is not pruned past that day can say"
+_MAY_HAVE_RETIRED: Final = ". It may have retired: ask a node with an index that reaches back to that day"
 
 
 async def instruction_named(
@@ -66,16 +66,16 @@ async def instruction_named(
         near = await _nearest(client, text, party, by)
         raise InvalidInput(
             f"there is no instruction {text or repr(text)}",
-            why="none has this reference, or an identifier that begins so"
+            why="none has this reference, or an identifier with these first digits"
             + ("" if retired is not None else _MAY_HAVE_RETIRED),
             hint=f"{near} 'p2pledger instruction list' shows references and identifiers".lstrip(),
             code="unknown_instruction",
         )
     found = [f"{line.id.hex()[:16]} by {names.name_of(line.by) or line.by.hex()[:16]}" for line in lines]
     raise InvalidInput(
-        f"{text} is the name of {len(lines)} instructions",
+        f"{text} names {len(lines)} instructions",
         why=", ".join(found[:_MOST_NAMED]) + (", ..." if len(found) > _MOST_NAMED else ""),
-        hint="Give the first digits of its identifier, or name who made it where there is --by",
+        hint="Give the first digits of one identifier. 'instruction show' and 'simulate' also take the sender, as --by",
         code="unknown_instruction",
     )
 

@@ -85,7 +85,7 @@ async def retired_view(
                 if refusal.code != "retired":
                     raise
                 what = "the record is finished and has retired from the state, and the index does not have it"
-                hint = "Ask a node whose index reaches further back"
+                hint = "Ask a node whose index reaches further back (--node)"
                 raise RequestFailed(what, why=error.what, hint=hint, code="retired") from None
             refusal.why = error.what
     raise refusal

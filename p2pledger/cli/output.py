@@ -95,6 +95,9 @@ _NEXT = {
     "last_signature": "'p2pledger draft sign ID WHO' signs and executes it",
     "bad_recovery": "'p2pledger recovery show' tells who the guardians are and what is pending",
     "second_approver": "Name two parties of role regulator, who both sign",
+    "identifier_used": "It was entered before, so do not send it again. A new record needs another --salt",
+    "before_window": "Check with 'p2pledger instruction show' whether it has settled; if not, agree a later trade date",
+    "retired": "Nothing can change it any more; 'p2pledger proof record' shows how it ended",
 }
 """Advice about refusals for which there is an answer; for the others it is in the operation's own rule."""
 

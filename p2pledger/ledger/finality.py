@@ -34,6 +34,7 @@ whom he trusts.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Final, Protocol, TypeAlias
 
@@ -47,7 +48,7 @@ from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import BadConfiguration, PeerFault
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 
 __all__ = [
     "MAX_FINALITY_BYTES",
@@ -62,6 +63,7 @@ __all__ = [
     "check_turn",
     "require_trusted",
     "restarted_epochs",
+    "trusted_hash",
     "turn_of",
     "validators_of",
 ]
@@ -74,8 +76,8 @@ _MAX_HEADER_BYTES: Final = 1_024
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 _MAX_CERTIFICATE_BYTES: Final = 98_304
 
-Trusted: TypeAlias = bytes | Genesis | None
-"""The genesis hash that a verifier knows, or the genesis itself, which also admits files from before a restart."""
+Trusted: TypeAlias = bytes | str | Genesis | None
+"""A known genesis hash, also in hexadecimal; or the genesis itself, which also admits files from before a restart."""
 
 
 class ValidatorSets(Protocol):
@@ -170,11 +172,20 @@ def restarted_epochs(restart: Restart, genesis: Genesis) -> range:
     return range(header.epoch + (not begins_epoch), header.epoch + 2)
 
 
+def trusted_hash(trusted: Trusted) -> bytes | None:
+    """Return the hash of a trusted genesis. Raises InvalidInput for a text that is no hash."""
+    if isinstance(trusted, str):
+        if not re.fullmatch("[0-9a-fA-F]{64}", trusted):
+            raise InvalidInput(f"{trusted!r} is no genesis hash", hint="Give its 64 hexadecimal digits", code="usage")
+        return bytes.fromhex(trusted)
+    return trusted.hash if isinstance(trusted, Genesis) else trusted
+
+
 def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> Genesis:
     """Return the genesis by which to judge a file that holds ``genesis``. Raises PeerFault ``wrong_genesis``."""
     if isinstance(trusted, Genesis) and genesis.hash in trusted.hashes:
         return trusted
-    known = trusted.hash if isinstance(trusted, Genesis) else trusted
+    known = trusted_hash(trusted)
     if known is None or known == genesis.hash:
         return genesis
     what, hint = f"the {kind} is about another network", ""

@@ -13,8 +13,7 @@ from p2pledger.data.export import Part, parts_in
 from p2pledger.data.formats import FORMATS
 from p2pledger.data.register_proofs import check_proofs, proofs_path
 from p2pledger.data.tables import TABLES
-from p2pledger.ledger.finality import Trusted
-from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.ledger.finality import Trusted, trusted_hash
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.server.index.past import Past
 from p2pledger.verification.walk import walk
@@ -43,7 +42,7 @@ def audit_export(out: Path, known: Trusted) -> ExportAudit:
         raise InvalidInput("there is no export here", where=str(out), hint=hint, code="no_file")
     verdicts: list[dict[str, Any]] = []
     past, height, block, is_signed = None, 0, b"", True
-    genesis_hash = known.hash if isinstance(known, Genesis) else known
+    genesis_hash = trusted_hash(known)
     with ExitStack() as stack:
         if ledger := ledger_parts(out):
             past, height = _replay(stack, ledger, known)

@@ -54,6 +54,8 @@ def folder_of(directory: Path, node: str = "") -> Path:
     hint = f"Start the cluster with one: p2pledger cluster up --index --directory {directory}"
     if is_institution(directory):
         hint = "Set index to true in the node's config.json, and start it again"
+        if not folders:
+            hint = "A client has no node, and this command reads a node's files. Run it on a node with an index"
     raise InvalidInput(what, where=str(directory), hint=hint, code="no_index")
 
 

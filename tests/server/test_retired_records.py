@@ -17,9 +17,10 @@ from p2pledger.cluster.consortium import Consortium, MemberPlan
 from p2pledger.iso20022.example import example
 from p2pledger.ledger.market.reading.access import NoView
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.primitives.text.dates import time_text
 from p2pledger.server.config import load_config, load_keypair, write_config
 from p2pledger.server.index.past import Past
 from p2pledger.server.index.record_proofs import record_proof
@@ -111,6 +112,7 @@ def test_proof_record_names_parties_and_units(market: Retired) -> None:
     done = market.run("proof", "record", "T-1", "--as", "broker-1")
     assert f"giver broker-2, taker broker-1, asset {CASH}, amount 30000" in done.data
     assert "Amounts are in smallest units" in done.talk
+    assert f"final_time {time_text(market.before.moments[-1].time_ms)}" in done.data
     trade, counterpart = done.data.split("no second delivery")
     assert (f"leg {market.trade.hex()[:16]} 0" in trade, market.before.pair.hex()[:16] + " 0" in counterpart) == (
         True,
@@ -175,6 +177,10 @@ def test_the_proof_shows_the_last_rows_and_survives_no_change(market: Retired, t
     known = Consortium.load(market.directory).genesis.hash
     data = market.cluster.ledger("broker-2").record_proof("T-1")
     found = check_record(data, known)
+    assert check_record(data, known.hex()) == found
+    for wrong, error in (("00" * 32, PeerFault), ("", InvalidInput), (known.hex()[:16], InvalidInput)):
+        with pytest.raises(error):
+            check_record(data, wrong)
     assert {row.key for row in found.rows if row.table is Table.INSTRUCTIONS} == {market.trade, market.before.pair}
     assert (
         check_record(market.ask("record_proof", market.escrow, member="broker-3"), known).rows[0].key == market.escrow

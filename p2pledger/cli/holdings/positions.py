@@ -173,7 +173,7 @@ def investor(
             ("register", lambda line: line.register.rstrip(b"\0").decode()),
             (">free", lambda line: amount_text(line.free, line.decimals)),
             (">encumbered", lambda line: amount_text(line.encumbered, line.decimals)),
-            (">held for him", lambda line: amount_text(line.held_for_him, line.decimals)),
+            (">in omnibus accounts", lambda line: amount_text(line.held_for_him, line.decimals)),
             ("", lambda line: "mirror" if line.is_mirror else ""),
         )
     )

@@ -25,7 +25,7 @@ class Pruned(InvalidInput):
         super().__init__(
             f"{what} is pruned here",
             why=f"this node answers from height {first_height} on",
-            hint="Ask from there on, or ask an archive node",
+            hint="Give a later height or day (--from, --at), or ask a node that keeps more history",
         )
         self.first_height = first_height
 

@@ -81,11 +81,23 @@ def retired_lines(found: ProvedRecord, names: Readable | None = None) -> list[Re
         after.write(row.table, row.key, row.value)
         try:
             change = change_of(row.table, row.key, before, after, scales_repos=True)
+            times = _times(InstructionRow.decode(row.value)) if row.table is Table.INSTRUCTIONS else ()
         except (AssertionError, ValueError, TypeError):  # A row of an unknown network, or of a later version.
             change = Change(row.table.name.lower(), row.key.hex(), (FieldChange("bytes", "", row.value.hex()),))
+            times = ()
         values = tuple(RetiredField(each.field, each.after) for each in change.fields)
-        lines.append(RetiredLine(change.record, change.of, row.height, values))
+        lines.append(RetiredLine(change.record, change.of, row.height, values + times))
     return lines
+
+
+def _times(row: InstructionRow) -> tuple[RetiredField, ...]:
+    """A trail takes the time of a step from its block. The proof of a record has only the row."""
+    moments = ((field.name, getattr(row, field.name)) for field in fields(row))
+    return tuple(
+        RetiredField(f"{name}_time", time_text(each.time_ms))
+        for name, each in moments
+        if isinstance(each, Moment) and each.height
+    )
 
 
 def sides_of(found: ProvedRecord, lines: list[RetiredLine]) -> list[tuple[str, list[RetiredLine]]]:

@@ -51,10 +51,10 @@ def part_of(past: Past, scope: Reader, identifier: bytes, number: int) -> Retire
         raise NoView("wrong_engine", f"under {past.genesis.engine} nobody signs that a block is final")
     found = record_named(index, identifier, index.height)
     if found is None:
-        since = (
-            f" above height {index.base}, where this index begins" if index.base else ": it may still be in the state"
-        )
-        raise NoView("unknown_record", f"no record {identifier.hex()} has retired{since}")
+        what = f"this index has no retired record {identifier.hex()}. It may still be in the state"
+        if index.base:
+            what += f", or have retired up to height {index.base}, where this index begins"
+        raise NoView("unknown_record", what)
     parts = list(islice(_parts(past, scope, *found), number, number + 2))
     if not parts:
         raise NoView("bad_arguments", f"the proof has no part {number}")
