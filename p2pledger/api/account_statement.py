@@ -203,7 +203,7 @@ async def account_statement(
             decimals = await all_decimals(client)  # An asset may be younger than ``names``.
             lines = _Lines(file, spans, {held: name for name, held in names.accounts.items()}, decimals, asset)
             for account in accounts if spans else ():
-                async for block in _entries(past, account, only, spans):
+                async for block in entries_in(past, account, only, spans):
                     lines.add(account, block)
             await _name_encumbrances(past, file)
             before, after = await _held(past, accounts, asset, openings), await _held(past, accounts, asset, closings)
@@ -234,7 +234,7 @@ async def _spans(past: Earlier, registers: Sequence[bytes], first: int, last: in
     return [Span(*moments, tuple(those)) for moments, those in found.items()]
 
 
-async def _entries(past: Earlier, account: bytes, asset: bytes, spans: Sequence[Span]) -> AsyncIterator[BlockEntries]:
+async def entries_in(past: Earlier, account: bytes, asset: bytes, spans: Sequence[Span]) -> AsyncIterator[BlockEntries]:
     """Yield an account's entries from the first opening to the last close, which the index has reached."""
     position, last = position_of(min(span.opening.height for span in spans)), max(span.closing.height for span in spans)
     while position.height <= last:

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from p2pledger.api.index import Earlier
 from p2pledger.api.queries import Questions
 from p2pledger.api.references import instruction_named
 from p2pledger.iso20022.entering import find_instruction, instruction_id, parts_of
 from p2pledger.iso20022.inbox import Inbox, Message
-from p2pledger.iso20022.incoming import read_document, read_request
-from p2pledger.iso20022.outgoing import Recipient, confirmation, rejection, status_advice
+from p2pledger.iso20022.incoming import cancellation_in, entered_request
+from p2pledger.iso20022.outgoing import Recipient, cancellation_advice, confirmation, rejection, status_advice
 from p2pledger.iso20022.settings import Settings
+from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, calendar_key
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.descriptions import meant
 from p2pledger.primitives.notation.values import Names
@@ -37,14 +42,38 @@ class Answers:
     async def status(self, text: str, account: bytes = b"") -> bytes:
         """A sese.024. A message that has not entered gets its rejection."""
         found = await self._find(text, account)
-        return rejection(found) if isinstance(found, Message) else status_advice(*await self._of(found, text, account))
+        if isinstance(found, Message):
+            return rejection(found, self.settings)
+        reasons, recipient = await self.own_side(found, text, account)
+        return status_advice(reasons, recipient, is_overdue=await self._is_overdue(reasons.told))
+
+    async def cancellation(self, message: Message) -> bytes:
+        """The sese.027 for a cancellation request of the inbox. InvalidInput ``usage`` for any other message."""
+        if (envelope := cancellation_in(self.inbox.body(message.number))) is None:
+            hint = "'p2pledger message queue --all' lists the messages"
+            raise InvalidInput(f"message {message.number} is no cancellation request", hint=hint, code="usage")
+        found = (await self.client.instruction(message.instruction)).statement if message.instruction else None
+        return cancellation_advice(message, envelope, found, self.settings)
+
+    async def _is_overdue(self, told: InstructionStatement) -> bool:
+        """Whether the cut-off of the settlement date has passed. An idle network makes no block then."""
+        client, calendar = self.client, NO_CALENDAR
+        if told.calendar:
+            before = (int.from_bytes(calendar_key(told.calendar)) - 1).to_bytes(16)
+            calendar = CalendarRow.decode((await client.rows(int(Table.CALENDARS), after=before, limit=1)).lines[0][1])
+        now_ms = time.time_ns() // 1_000_000
+        if isinstance(client, Earlier):
+            now_ms = max(client.of.time_ms, min(client.of.asked_ms, now_ms))
+        elif height := (await client.status()).final_height:
+            now_ms = max(now_ms, Block.decode((await client.block(height)).block).header.time_ms)
+        return now_ms >= calendar.cut_off_ms(calendar.moved_on(told.line.settle_day)[0])
 
     async def confirmation(self, text: str, account: bytes = b"", part: int = 0) -> bytes:
         """A sese.025: for a part, counted from 1, or else for what settled last. InvalidInput ``not_settled``."""
         found = await self._find(text, account)
         if isinstance(found, Message):
             raise InvalidInput(f"{text} has not entered", why=found.reason, code="not_settled")
-        reasons, recipient = await self._of(found, text, account)
+        reasons, recipient = await self.own_side(found, text, account)
         told, parts = reasons.told, await parts_of(self.client, reasons.told)
         if not 0 <= part <= len(parts):
             raise InvalidInput(f"{text} has no part {part}", why=f"it has {len(parts)}", code="not_settled")
@@ -53,7 +82,7 @@ class Answers:
         if parts and told.line.settlement != "settled":
             hint = f"Confirm its parts with --part, from 1 to {len(parts)}"
             raise InvalidInput(f"{text} has not settled in full", hint=hint, code="not_settled")
-        return confirmation(told, await self._principal(told), recipient, "PARC" if parts else "")
+        return confirmation(told, await self.principal(told), recipient, "PARC" if parts else "")
 
     async def _find(self, text: str, account: bytes) -> bytes | Message:
         if account and (own := await find_instruction(self.client, instruction_id(account, text))):
@@ -77,7 +106,7 @@ class Answers:
                 error.hint = meant(text, [each for each in known if each not in ("", text)]) or error.hint
             raise
 
-    async def _of(self, identifier: bytes, text: str, account: bytes) -> tuple[InstructionReasons, Recipient]:
+    async def own_side(self, identifier: bytes, text: str, account: bytes) -> tuple[InstructionReasons, Recipient]:
         """The recipient's own instruction, where both sides have instructed."""
         found = (await self.client.instruction_reasons(identifier)).statement
         if found.told.pair and account == found.told.line.counterparty:
@@ -90,10 +119,10 @@ class Answers:
         if origin is None or not self.may_see(origin):
             tx_id = text if line.id == instruction_id(account, text) else ""
             return found, Recipient(account, self.names, self.settings, tx_id=tx_id)
-        request = read_request(read_document(self.inbox.body(origin.number)))
+        request = entered_request(self.inbox.body(origin.number))
         return found, Recipient(account, self.names, self.settings, request, request.tx_id)
 
-    async def _principal(self, told: InstructionStatement) -> InstructionStatement:
+    async def principal(self, told: InstructionStatement) -> InstructionStatement:
         """The instruction whose legs settled. The amounts of a matched pair may differ within their tolerance."""
         if not told.pair or told.line.settlement != "settled":
             return told

@@ -10,9 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from decimal import Decimal
-from fractions import Fraction
+from dataclasses import dataclass, field
 from functools import partial
 from hashlib import sha256
 from typing import Final
@@ -21,22 +19,31 @@ from p2pledger.api.client import Client, RequestFailed
 from p2pledger.api.ledger import Ledger, signed_by
 from p2pledger.api.names import rows_of_kind
 from p2pledger.api.queries import Questions
+from p2pledger.api.references import instruction_named
 from p2pledger.cluster.remote import TableReader, table_rows
+from p2pledger.iso20022.identifiers import Identifiers, parties_by_lei
 from p2pledger.iso20022.inbox import Inbox, Message
-from p2pledger.iso20022.incoming import Rejected, Request, identity_of, read_document, read_request
-from p2pledger.iso20022.settings import SETTINGS_FILE, Settings
+from p2pledger.iso20022.incoming import (
+    Cancellation,
+    Envelope,
+    Rejected,
+    Request,
+    entered_request,
+    identity_of,
+    read_cancellation,
+    read_request,
+)
+from p2pledger.iso20022.settings import Settings
 from p2pledger.ledger.market.conditions.membership import SuccessorRow
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Operation
-from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.fails import AllowPartial, part_id
-from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, SetHold
-from p2pledger.primitives.names import as_known, asset_text, object_id
-from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.market.instructions import Affirm, Cancel, Instruct, Origin, SetHold
+from p2pledger.primitives.names import asset_text, isin_is_valid, object_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, sentence_of
 from p2pledger.primitives.responses.views import InstructionStatement
@@ -101,6 +108,8 @@ class Gateway:
     names: Names
     calendars: TableReader
     rules_version: int
+    _leis: dict[str, list[bytes]] = field(default_factory=dict, init=False, repr=False, compare=False)
+    """Read when the first message has an LEI."""
 
     @classmethod
     async def open(cls, client: Client, inbox: Inbox, settings: Settings, keys: Mapping[str, Keypair]) -> Gateway:
@@ -117,19 +126,27 @@ class Gateway:
         if message.instruction and await self._has_entered(message.instruction):
             return Processed("duplicate", message)
         try:
-            document = read_document(self.inbox.body(number))
-            tx_id, named = identity_of(document)
+            envelope = Envelope.open(self.inbox.body(number))
+            tx_id, named = identity_of(envelope.document)
             with suppress(Rejected):
-                account = self._account(named, "SAFE")
-            request = read_request(document)
-            instruct = self._instruct(request)
-            is_new = await self._enter(message, request, instruct)
+                account = self._identifiers.account(named, "SAFE")
+            envelope.check(self.settings.schemas)
+            if envelope.is_cancellation:
+                identifier, is_new = await self._cancel(message, read_cancellation(envelope.document))
+            else:
+                request = read_request(envelope.document)
+                instruct = await self._instruct(request)
+                account, identifier, is_new = instruct.by, instruct.id, await self._enter(message, request, instruct)
         except Rejected as error:
             return Processed("queued", self.inbox.mark_failed(number, tx_id, account, error.code, str(error)))
-        message = self.inbox.mark_entered(number, tx_id, account, instruct.id)
-        if is_new:
+        message = self.inbox.mark_entered(number, tx_id, account, identifier)
+        if is_new and tx_id:
             self.inbox.mark_replaced(message)
         return Processed("entered" if is_new else "duplicate", message)
+
+    @property
+    def _identifiers(self) -> Identifiers:
+        return Identifiers(self.settings, self.names, self._leis)
 
     async def _enter(self, message: Message, request: Request, instruct: Instruct) -> bool:
         """Whether it is new."""
@@ -178,7 +195,7 @@ class Gateway:
     async def _is_there(self, request: Request, instruct: Instruct) -> bool:
         """Whether the ledger has this instruction. Rejected where it has another under this TxId."""
         origin = self.inbox.origin_of(instruct.id)
-        first = request if origin is None else read_request(read_document(self.inbox.body(origin.number)))
+        first = request if origin is None else entered_request(self.inbox.body(origin.number))
         try:
             found = await find_instruction(self.client, instruct.id)
         except RequestFailed as error:
@@ -207,61 +224,95 @@ class Gateway:
             raise Rejected(what, hint="Give a new instruction a new TxId", code="REFE")
         return True
 
-    def _instruct(self, request: Request) -> Instruct:
-        own, other = self._account(request.account, "SAFE"), self._account(request.counterparty, "ICAG")
-        security = self._asset(request.isin, request.depository, "DSEC", "DEPT")
-        face = self.settings.face_values.get(request.isin) if request.is_face_amount else Decimal(1)
-        if face is None:
-            hint = f"Give the quantity as Unit, or add {request.isin} to [face_values] in {SETTINGS_FILE}"
-            raise Rejected("the ledger counts units, and the face value of one is unknown", hint=hint, code="DQUA")
-        giver, taker = (own, other) if request.delivers else (other, own)
-        legs = [Leg(giver, taker, security, self._units(request.quantity, face, security, "DQUA"))]
-        if request.amount is not None:
-            money = self._asset(request.currency, "", "NCRR", "NCRR")
-            ours = self._account(request.cash_account or request.account, "CASH")
-            theirs = self._account(request.counterparty_cash_account or request.counterparty, "CASH")
-            giver, taker = (ours, theirs) if request.pays else (theirs, ours)
-            legs.append(Leg(giver, taker, money, self._units(request.amount, Decimal(1), money, "DMON")))
+    async def _instruct(self, request: Request) -> Instruct:
+        texts = request.account, request.counterparty, *(lei for _, _, lei in request.aliases)
+        if not self._leis and any(re.fullmatch("[A-Z0-9]{18}[0-9]{2}", each) for each in texts):
+            self._leis.update(await parties_by_lei(self.client))
+        own = self._identifiers.account(request.account, "SAFE")
+        other = self._identifiers.account(request.counterparty, "ICAG", request.aliases)
+        legs = self._identifiers.legs(request, own, other)
         if len(request.common_id.encode()) > 35:
             raise Rejected("CmonId has more than 35 bytes in UTF-8", code="IIND")
         if request.settle_day < request.trade_day:
             raise Rejected("the settlement date is before the trade date", code="DDAT")
         calendar = self.settings.calendar
         if calendar is None:
-            calendar = calendar_of(self.calendars, security[12:]).name
+            calendar = calendar_of(self.calendars, legs[0].asset[12:]).name
+        if request.gross_only and await self._is_netted(calendar):
+            what = f"the ledger cannot follow SttlmParams/{request.gross_only}"
+            raise Rejected(what, why=f"market {calendar} nets its instructions", code="RTGS")
         terms = request.common_id, request.trade_day, request.settle_day, calendar
-        return Instruct(own, _salt(request.tx_id), Origin.PARTY, other, *terms, 0, len(legs), tuple(legs))
+        return Instruct(own, _salt(request.tx_id), Origin.PARTY, other, *terms, 0, len(legs), legs)
 
-    def _account(self, text: str, code: str) -> bytes:
-        known = self.names.accounts
-        name = as_known(self.settings.accounts.get(text, text), known)
-        if re.fullmatch("[0-9a-fA-F]{64}", name):
-            return bytes.fromhex(name)
-        if name not in known:
-            hint = meant(name, [*known, *self.settings.accounts]) or f"Add it to [accounts] in {SETTINGS_FILE}"
-            raise Rejected(f"there is no party or account {name!r}", hint=hint, code=code)
-        return known[name]
+    async def _is_netted(self, calendar: str) -> bool:
+        try:
+            return bool(calendar) and (await self.client.netting(calendar)).statement.mode != "gross"
+        except RequestFailed as error:
+            if error.code not in ("unknown_market", "unknown_view"):
+                raise
+            return False
 
-    def _asset(self, instrument: str, depository: str, unknown: str, misplaced: str) -> bytes:
-        """The asset of an ISIN or currency; the codes say that there is none, or that its register is not clear."""
-        wanted, assets = instrument.encode().ljust(12, b"\0"), self.names.decimals
-        kept = {asset_text(asset).partition("@")[2]: asset for asset in assets if asset[:12] == wanted}
-        if not kept:
-            hint = meant(instrument, [asset_text(asset).partition("@")[0] for asset in assets])
-            raise Rejected(f"the ledger has no {instrument}", hint=hint, code=unknown)
-        register = self.settings.registers.get(depository or instrument, depository)
-        if not register and len(kept) == 1:
-            [register] = kept
-        if register not in kept:
-            what = f"{instrument} is kept by {' and '.join(kept)}" + (f", not by {register}" if register else "")
-            hint = f"Add {depository or instrument} to [registers] in {SETTINGS_FILE}"
-            raise Rejected(what, hint=hint, code=misplaced)
-        return kept[register]
+    async def _cancel(self, message: Message, request: Cancellation) -> tuple[bytes, bool]:
+        """Return the instruction of a cancellation request, and whether the request is new."""
+        account = self._identifiers.account(request.account, "SAFE")
+        # The signer comes first, so that a refusal tells a stranger nothing about the instruction.
+        own = Cancel(instruction_id(account, request.tx_id), account)
+        payer, keypairs = await self._signers([own], message.sender)
+        found = await self._to_cancel(account, request)
+        if _is_cancelled_by(found, account):
+            return found.line.id, False
+        self.inbox.mark_sent(message.number, "")
+        outcome = await self.client.transact([Cancel(found.line.id, account)], payer, keypairs)
+        if outcome.ok:
+            return found.line.id, True
+        found = await self._to_cancel(account, request)
+        if _is_cancelled_by(found, account):  # Another process was faster.
+            return found.line.id, False
+        code = denial_of(found) or ("DPRG" if outcome.code == Reason.CYCLE_CLOSED else "OTHR")
+        why = sentence_of(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
+        raise Rejected(f"the ledger refused to cancel {request.tx_id}", why=why, code=code)
 
-    def _units(self, amount: Decimal, per_unit: Decimal, asset: bytes, code: str) -> int:
-        decimals = self.names.decimals[asset]
-        units = Fraction(amount) / Fraction(per_unit) * 10**decimals
-        if units.denominator != 1 or not 0 < units <= U64_MAX:
-            why = f"it must be a positive multiple of {per_unit.scaleb(-decimals):f}, within 64 bits"
-            raise Rejected(f"{amount:f} is no amount of {asset_text(asset)}", why=why, code=code)
-        return int(units)
+    async def _to_cancel(self, account: bytes, request: Cancellation) -> InstructionStatement:
+        """Find the instruction by its TxId or, if it did not come as a message, by the ledger's identifier."""
+        ledger_id = request.ledger_id.lower()
+        try:
+            found = await find_instruction(self.client, instruction_id(account, request.tx_id))
+            if found is None and re.fullmatch("[0-9a-f]{32}", ledger_id):
+                found = await find_instruction(self.client, await instruction_named(self.client, self.names, ledger_id))
+        except (InvalidInput, RequestFailed) as error:
+            if error.code == "retired":
+                raise Rejected(f"instruction {request.tx_id} has ended and retired", code="LATE") from None
+            if error.code not in ("unknown_instruction", "not_entitled"):
+                raise
+            found = None
+        if found is None or account not in (each.account for each in found.participants):
+            raise Rejected(f"{request.account} has no instruction {request.tx_id} to cancel", code="NRGN")
+        deliveries = [leg for leg in found.legs if is_security(leg.asset)]
+        for element, agrees in {
+            "MktInfrstrctrTxId": ledger_id in ("", found.line.id[:16].hex()),
+            "SctiesMvmntTp": any(account == (leg.giver if request.delivers else leg.taker) for leg in deliveries),
+            "Pmt": not request.is_free or len(deliveries) == len(found.legs),
+        }.items():
+            if not agrees:
+                raise Rejected(f"{element} is not that of instruction {request.tx_id}", code="REFE")
+        return found
+
+
+def is_security(asset: bytes) -> bool:
+    return isin_is_valid(asset_text(asset).partition("@")[0])
+
+
+def denial_of(found: InstructionStatement) -> str:
+    """Return the reason of sese.027 why an instruction can no longer be cancelled; empty if it can."""
+    if found.line.settlement == "settled":
+        return "DSET"
+    if found.line.processing in ("cancelled", "rejected"):
+        return "DCAN"
+    return "DPRG" if any(each.name == "irrevocable" and each.height for each in found.moments) else ""
+
+
+def _is_cancelled_by(found: InstructionStatement, account: bytes) -> bool:
+    """Whether the ledger has this account's request already."""
+    if found.line.matching == "unmatched":
+        return (found.line.processing, found.line.code, found.line.by) == ("cancelled", "CANI", account)
+    return any(each.account == account and each.wants_to_cancel for each in found.participants)

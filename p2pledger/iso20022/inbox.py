@@ -53,7 +53,8 @@ class Message:
 
     ``source`` is its file. ``sender`` is the member whose key alone signs for it; empty: any key that is here.
     ``account`` is the sender's, else the one that it instructs for, if known. ``code`` is an ISO 20022 rejection
-    reason; an open message without one was not judged yet. ``note`` says why it was dismissed.
+    reason; an open message without one was not judged yet. ``note`` says why it was dismissed. A cancellation
+    request has no ``tx_id``, and its ``instruction`` is the one that it cancels.
     """
 
     number: int
@@ -76,14 +77,14 @@ _SELECT: Final = f"SELECT {', '.join(field.name for field in fields(Message))} F
 
 def exceptions(directory: Path, network_id: bytes, scope: Reader) -> tuple[Message, ...]:
     """The open messages that a reader may see, oldest first. ``directory``: the cluster's."""
-    if not _path(directory, network_id).exists():
+    if not inbox_path(directory, network_id).exists():
         return ()
     with closing(Inbox(directory, network_id)) as inbox:
         found = inbox.messages()
         return tuple(each for each in found if scope.reads_all or (each.account and scope.may_read(each.account)))
 
 
-def _path(directory: Path, network_id: bytes) -> Path:
+def inbox_path(directory: Path, network_id: bytes) -> Path:
     return directory / FOLDER / f"{network_id.hex()}.db"
 
 
@@ -95,7 +96,7 @@ class Inbox:
     """Each change is durable when its method returns. StorageFailed where the disk does not take it."""
 
     def __init__(self, directory: Path, network_id: bytes) -> None:
-        self.path = _path(directory, network_id)
+        self.path = inbox_path(directory, network_id)
         with self._errors():
             self.path.parent.mkdir(mode=0o700, exist_ok=True)
             self._file = sqlite3.connect(self.path, timeout=30, isolation_level=None)
@@ -172,7 +173,7 @@ class Inbox:
 
     def origin_of(self, instruction: bytes) -> Message | None:
         """The message that became an instruction."""
-        return next(iter(self._select("instruction = ? ORDER BY number LIMIT 1", instruction)), None)
+        return next(iter(self._select("instruction = ? AND tx_id != '' ORDER BY number LIMIT 1", instruction)), None)
 
     def mark_sent(self, number: int, tx_id: str) -> None:
         """It is about to be submitted."""

@@ -1,35 +1,44 @@
-"""What a settlement instruction (sese.023) asks for, in its own names. Nothing here knows the ledger.
+"""Reads a settlement instruction (sese.023) or a cancellation request (sese.020). Nothing here knows the ledger.
 
-What would change how it settles, and the ledger cannot do, is rejected. What only informs is ignored.
+``elements.py`` decides which elements are refused. This file reads the honoured ones.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from decimal import Decimal
 from itertools import islice
+from pathlib import Path
 from typing import Final
 from xml.etree.ElementTree import Element
 
+from p2pledger.iso20022.bulk import MAX_FILE_BYTES, MAX_MESSAGES
+from p2pledger.iso20022.elements import INCOMING
+from p2pledger.iso20022.grammar import Group, refusals
 from p2pledger.iso20022.inbox import MOST_BYTES
-from p2pledger.iso20022.schemas import INSTRUCTION, faults_of, parse
+from p2pledger.iso20022.schemas import document_in, faults_of, message_of, official_faults, outermost, parse_file
+from p2pledger.iso20022.settings import normalised
+from p2pledger.iso20022.versions import CANCELLATION, READ, family
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_of_text
 
 __all__ = ["Rejected", "Request", "identity_of", "read_document", "read_request"]
 
-_MOST_FAULTS: Final = 5
+_MAX_FAULTS: Final = 5
+_TRUE: Final = ("true", "1")
+_FALSE: Final = ("false", "0")
 _ACCOUNT: Final = ("SfkpgAcct/Id", "BlckChainAdrOrWllt/Id")
-_PARTY: Final = ("Id/PrtryId/Id", "Id/AnyBIC", "Id/NmAndAdr/Nm")
-_CASH: Final = ("CshAcct/Prtry", "CshAcct/IBAN")
-_UNSUPPORTED: Final = (
-    "SttlmParams/DlvrgSctiesSubBalTp",
-    "SttlmParams/RcvgSctiesSubBalTp",
-    "SttlmParams/CshSubBalTp",
-    "SttlmParams/LglRstrctns",
-    "QtyAndAcctDtls/QtyBrkdwn",
-    "TradDtls/CcyToBuyOrSell",
-)
+_PARTY: Final = ("Id/PrtryId/Id", "Id/AnyBIC", "Id/NmAndAdr/Nm", "Id/DgtlLdgrId")
+_CASH: Final = ("CshAcct/Prtry", "CshAcct/IBAN", "CshAcct/BlckChainCshWllt/Id")
+_PLACE: Final = ("TpAndId/Id", "Prtry/Id", "DgtlLdgrId")
+_GROSS: Final = {
+    "CCPElgblty/Ind": _FALSE,
+    "CshClrSys/Cd": ("GROS",),
+    "NetgElgblty/Ind": _FALSE,
+    "SctiesRTGS/Ind": _TRUE,
+}
+"""The parameters that forbid netting or novation, with the values that do."""
 
 
 class Rejected(InvalidInput):
@@ -60,6 +69,70 @@ class Request:
     allows_parts: bool | None
     """None leaves it to the account's standing consent."""
     transaction_type: str
+    other_depositories: tuple[str, ...] = ()
+    """Further names of the place of settlement or safekeeping. All must mean one register."""
+    other_security_ids: tuple[str, ...] = ()
+    gross_only: str = ""
+    """The element that forbids netting or novation, if any."""
+    aliases: tuple[tuple[str, str, str], ...] = ()
+    """For a party that is named without an account: its identifier, the issuer of that, and its LEI."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cancellation:
+    """A request to cancel the instruction ``tx_id`` of ``account``. ``ledger_id`` is its ``MktInfrstrctrTxId``."""
+
+    tx_id: str
+    account: str
+    delivers: bool
+    is_free: bool
+    ledger_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class Envelope:
+    """A Document of a version that the gateway reads, and the application headers (head.001) beside it."""
+
+    document: Element
+    headers: tuple[Element, ...]
+
+    @classmethod
+    def open(cls, body: bytes) -> Envelope:
+        """Rejected unless the bytes are XML with one such Document."""
+        if len(body) > MOST_BYTES:
+            bulk = f"a well-formed bulk file of at most {MAX_FILE_BYTES // 2**20} MiB and {MAX_MESSAGES:,} messages"
+            what = f"it has more than {MOST_BYTES:,} bytes and is not {bulk}; only its beginning is kept"
+            raise Rejected(what, code="OTHR")
+        try:
+            root = parse_file(body)
+            document = document_in(root)
+        except InvalidInput as error:
+            raise Rejected(str(error), code="OTHR") from None
+        if message_of(document) not in READ:
+            what = "it is no Document of sese.023.001.07 to .13 or sese.020.001.05 to .09"
+            raise Rejected(what, why=f"it is {document.tag[:100]}", code="OTHR")
+        return cls(document, tuple(each for each in outermost(root) if each is not document))
+
+    @property
+    def is_cancellation(self) -> bool:
+        return family(message_of(self.document)) == family(CANCELLATION)
+
+    @property
+    def reference(self) -> str:
+        """The sender's identifier of the message; empty without a header."""
+        return next((_text(header, "BizMsgIdr")[:35] for header in self.headers), "")
+
+    def check(self, schemas: Path | None = None) -> None:
+        """Rejected if it is a copy, contradicts its header, or breaks its schema in the folder ``schemas``."""
+        message = message_of(self.document)
+        for header in self.headers:
+            for mark in ((each.text or "").strip() for each in _all(header, "CpyDplct")):
+                if mark != "DUPL":
+                    raise Rejected(f"it is a copy for information (CpyDplct {mark[:35]})", code="OTHR")
+            if (announced := _text(header, "MsgDefIdr")) not in ("", message):
+                raise Rejected(f"the header's MsgDefIdr is {announced[:35]}, but it is {message}", code="OTHR")
+        if schemas is not None:
+            _require_valid(message, official_faults(self.document, schemas))
 
 
 def _all(element: Element, path: str) -> list[Element]:
@@ -72,77 +145,128 @@ def _text(element: Element, *paths: str, under: str = "") -> str:
 
 
 def read_document(body: bytes) -> Element:
-    """Rejected unless the bytes are XML with one sese.023."""
-    if len(body) > MOST_BYTES:
-        raise Rejected(f"it has more than {MOST_BYTES:,} bytes; only its beginning is kept", code="OTHR")
-    try:
-        return parse(body, INSTRUCTION)
-    except InvalidInput as error:
-        if error.code != "bad_message":
-            raise
-        raise Rejected(str(error), code="OTHR") from None
+    """Rejected unless the bytes are XML with one sese.023 or sese.020 that is not a copy for information."""
+    envelope = Envelope.open(body)
+    envelope.check()
+    return envelope.document
 
 
 def identity_of(document: Element) -> tuple[str, str]:
-    """TxId and account, as far as they can be read, of a message that may be invalid."""
-    under = "SctiesSttlmTxInstr/"
-    return _text(document, "TxId", under=under)[:35], _text(document, *_ACCOUNT, under=f"{under}QtyAndAcctDtls/")[:140]
+    """TxId and account, as far as they can be read, of a message that may be invalid. A cancellation has no TxId."""
+    account = _text(document, *_ACCOUNT, under="SctiesSttlmTxInstr/QtyAndAcctDtls/")
+    account = account or _text(document, *_ACCOUNT, under="SctiesTxCxlReq/")
+    return _text(document, "SctiesSttlmTxInstr/TxId")[:35], account[:140]
+
+
+def cancellation_in(body: bytes) -> Envelope | None:
+    """Return the envelope of a cancellation request, valid or not; None for any other bytes."""
+    try:
+        envelope = Envelope.open(body)
+    except Rejected:
+        return None
+    return envelope if envelope.is_cancellation else None
+
+
+def read_cancellation(document: Element) -> Cancellation:
+    """Rejected where a sese.020 breaks its schema or has a refused element."""
+    root, under = _accepted(document), "AcctOwnrTxId/SctiesSttlmTxId/"
+    return Cancellation(
+        tx_id=_needed(root, "REFE", "TxId", under=under),
+        account=_needed(root, "SAFE", *_ACCOUNT),
+        delivers=_text(root, "SctiesMvmntTp", under=under) == "DELI",
+        is_free=_text(root, "Pmt", under=under) == "FREE",
+        ledger_id=_text(root, "MktInfrstrctrTxId"),
+    )
 
 
 def read_request(document: Element) -> Request:
     """Rejected where it breaks its schema, lacks what the ledger needs, or asks for what the ledger cannot do."""
-    if faults := list(islice(faults_of(document, INSTRUCTION), _MOST_FAULTS + 1)):
-        told = [fault.removeprefix("Document/SctiesSttlmTxInstr/") for fault in faults[:_MOST_FAULTS]]
-        why = "; ".join(told) + ("; and more" if faults[_MOST_FAULTS:] else "")
-        raise Rejected(f"it is not valid by {INSTRUCTION}", why=why, code="OTHR")
-    root = document[0]
-    _refuse_unsupported(root)
+    root = _accepted(document)
+    request = _request(root)
+    debtor = "CshPties/Dbtr/" if request.pays else "CshPties/Cdtr/"
+    if len({normalised(_text(root, *_CASH, under=each)) for each in ("QtyAndAcctDtls/", debtor)} - {""}) > 1:
+        raise Rejected(f"QtyAndAcctDtls/CshAcct and {debtor}CshAcct differ", code="CASH")
+    return request
+
+
+def entered_request(body: bytes) -> Request:
+    """Return the terms of a sese.023 that has entered. It is not validated again: releases differ in that."""
+    return _request(Envelope.open(body).document[0])
+
+
+def _accepted(document: Element) -> Element:
+    """Return the root of a message that is valid and has no refused element."""
+    message = message_of(document)
+    if message not in READ:
+        raise Rejected(f"it is {document.tag[:100]}, which the gateway does not read", code="OTHR")
+    _require_valid(message, faults_of(document, message))
+    [part] = INCOMING[family(message)].parts
+    assert isinstance(part.content, Group)
+    if found := list(islice(refusals(document[0], part.content), _MAX_FAULTS)):
+        why = "; ".join(dict.fromkeys(each.why for each in found))
+        raise Rejected(
+            f"the ledger cannot follow {', '.join(each.element for each in found)}", why=why, code=found[0].code
+        )
+    return document[0]
+
+
+def _require_valid(message: str, faults: Iterable[str]) -> None:
+    if found := list(islice(faults, _MAX_FAULTS + 1)):
+        told = [fault.removeprefix("Document/SctiesSttlmTxInstr/") for fault in found[:_MAX_FAULTS]]
+        why = "; ".join(told) + ("; and more" if found[_MAX_FAULTS:] else "")
+        raise Rejected(f"it is not valid by {message}", why=why, code="OTHR")
+
+
+def _request(root: Element) -> Request:
     delivers = _text(root, "SttlmTpAndAddtlParams/SctiesMvmntTp") == "DELI"
-    other = "RcvgSttlmPties/" if delivers else "DlvrgSttlmPties/"
-    amounts, pays = _all(root, "SttlmAmt/Amt"), _text(root, "SttlmAmt/CdtDbtInd") == "DBIT"
-    if bool(amounts) != (_text(root, "SttlmTpAndAddtlParams/Pmt") == "APMT"):
-        raise Rejected("SttlmAmt must be there if Pmt is APMT, and only then", code="DMON")
+    own, other = ("DlvrgSttlmPties/", "RcvgSttlmPties/") if delivers else ("RcvgSttlmPties/", "DlvrgSttlmPties/")
+    amounts, is_free = _all(root, "SttlmAmt/Amt"), _text(root, "SttlmTpAndAddtlParams/Pmt") == "FREE"
+    amount = Decimal(_text(root, "SttlmAmt/Amt") or 0) or None
+    if (amount is not None) if is_free else not amounts:
+        raise Rejected("SttlmAmt must be there if Pmt is APMT, and only then may it exceed 0", code="DMON")
+    pays = amount is not None and _text(root, "SttlmAmt/CdtDbtInd") == "DBIT"
     settle_day = _day(root, "TradDtls/SttlmDt/Dt/", "DDAT")
     if _all(root, "SttlmAmt/ValDt") and _day(root, "SttlmAmt/ValDt/", "DDAT") != settle_day:
         raise Rejected("SttlmAmt/ValDt is not the settlement date", why="both legs settle together", code="DDAT")
     own_cash, other_cash = ("CshPties/Dbtr/", "CshPties/Cdtr/") if pays else ("CshPties/Cdtr/", "CshPties/Dbtr/")
+    other_ids = [
+        " ".join(filter(None, (_text(each, "Id"), _text(each, "Sfx")))) for each in _all(root, "FinInstrmId/OthrId")
+    ]
+    places = (
+        _text(root, *_PARTY, under=f"{own}Dpstry/"),
+        _text(root, *_PLACE, under="QtyAndAcctDtls/SfkpgPlc/SfkpgPlcFrmt/"),
+    )
+    transaction_type = _text(root, "SttlmParams/SctiesTxTp/Cd")
     return Request(
         tx_id=_needed(root, "REFE", "TxId"),
         common_id=_text(root, "SttlmTpAndAddtlParams/CmonId"),
         account=_needed(root, "SAFE", *_ACCOUNT, under="QtyAndAcctDtls/"),
-        cash_account=_text(root, *_CASH, under="QtyAndAcctDtls/") or _text(root, *_CASH, under=own_cash),
+        cash_account=_text(root, *_CASH, under="QtyAndAcctDtls/") or _text(root, *_CASH, *_PARTY, under=own_cash),
         counterparty=_needed(root, "ICAG", *_ACCOUNT, *_PARTY, under=f"{other}Pty1/"),
-        counterparty_cash_account=_text(root, *_CASH, under=other_cash),
+        counterparty_cash_account=_text(root, *_CASH, *_PARTY, under=other_cash),
         depository=_text(root, *_PARTY, under=f"{other}Dpstry/"),
         delivers=delivers,
         pays=pays,
-        isin=_needed(root, "DSEC", "FinInstrmId/ISIN"),
+        isin=_text(root, "FinInstrmId/ISIN") if other_ids else _needed(root, "DSEC", "FinInstrmId/ISIN"),
         quantity=Decimal(_needed(root, "DQUA", "Unit", "FaceAmt", "DgtlTknUnit", under="QtyAndAcctDtls/SttlmQty/Qty/")),
         is_face_amount=bool(_all(root, "QtyAndAcctDtls/SttlmQty/Qty/FaceAmt")),
-        amount=Decimal(_text(root, "SttlmAmt/Amt")) if amounts else None,
-        currency=amounts[0].attrib["Ccy"] if amounts else "",
+        amount=amount,
+        currency=amounts[0].attrib["Ccy"] if amount else "",
         trade_day=_day(root, "TradDtls/TradDt/Dt/", "DTRD"),
         settle_day=settle_day,
-        on_hold=_text(root, "SttlmParams/HldInd/Ind") in ("true", "1"),
+        on_hold=_text(root, "SttlmParams/HldInd/Ind") in _TRUE,
         allows_parts={"PART": True, "NPAR": False}.get(_text(root, "SttlmParams/PrtlSttlmInd")),
-        transaction_type=_text(root, "SttlmParams/SctiesTxTp/Cd"),
+        transaction_type="BYIY" if transaction_type == "BIYI" else transaction_type,  # Renamed in version 9.
+        other_depositories=tuple(filter(None, places)),
+        other_security_ids=tuple(other_ids),
+        gross_only=next((path for path, values in _GROSS.items() if _text(root, f"SttlmParams/{path}") in values), ""),
+        aliases=tuple(
+            (_text(party, *_PARTY), _text(party, "Id/PrtryId/Issr"), _text(party, "LEI"))
+            for path in (f"{other}Pty1", "CshPties/Dbtr", "CshPties/Cdtr")
+            for party in _all(root, path)
+            if not _text(party, *_ACCOUNT, *_CASH)
+        ),
     )
-
-
-def _refuse_unsupported(root: Element) -> None:
-    for link in _all(root, "Lnkgs"):
-        if _all(link, "PrcgPos") and _text(link, "PrcgPos/Cd") != "INFO":
-            hint = "Leave Lnkgs/PrcgPos out, or enter all legs as one instruction with 'p2pledger market instruct'"
-            raise Rejected("the ledger does not link instructions", hint=hint, code="INVL")
-    for path in _UNSUPPORTED:
-        if _all(root, path):
-            raise Rejected(f"the ledger cannot follow {path}", hint="Leave it out", code="OTHR")
-    if _text(root, "SttlmTpAndAddtlParams/RcncltnInd") in ("true", "1"):
-        raise Rejected("it is for reconciliation only (RcncltnInd), and must not settle", code="OTHR")
-    depositories = {_text(root, *_PARTY, under=f"{side}SttlmPties/Dpstry/") for side in ("Dlvrg", "Rcvg")} - {""}
-    if len(depositories) > 1:
-        hint = "Move the securities to the other register first: p2pledger market cross"
-        raise Rejected("it names two depositories", hint=hint, code="DEPT")
 
 
 def _needed(root: Element, code: str, *paths: str, under: str = "") -> str:

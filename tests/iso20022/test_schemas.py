@@ -2,6 +2,7 @@
 
 import pytest
 
+from p2pledger.iso20022.bulk import split
 from p2pledger.iso20022.example import example
 from p2pledger.iso20022.incoming import Rejected, read_document, read_request
 from p2pledger.iso20022.schemas import ADVICE, write
@@ -34,7 +35,7 @@ GOOD = example("2026-03-02").decode()
         ("<ISIN>", "<Desc>x</Desc><ISIN>", "ISIN must come before Desc"),
         ("</Document>", "", "not well-formed"),
         ("UTF-8", "nonsense", "not well-formed"),
-        ("001.11", "001.09", "sese.023.001.09"),
+        ("001.11", "001.06", "sese.023.001.06"),
         ("<Document", '<!DOCTYPE d [<!ENTITY a "b">]><Document', "DOCTYPE"),
         ("APMT", "FREE", "only then"),
         pytest.param("SELL-1", "<a>" * 20_000 + "</a>" * 20_000, "more than 64 levels deep", id="deep"),
@@ -61,3 +62,43 @@ def test_encodings_line_ends_and_envelopes(declared: str, encoding: str) -> None
 def test_nothing_invalid_is_written() -> None:
     with pytest.raises(InvalidInput, match="AcctOwnrTxId is missing"):
         write(ADVICE, {"SctiesSttlmTxStsAdvc": {"TxId/CmonId": "1"}})
+
+
+DOCUMENT = GOOD.partition("?>")[2]
+NAMESPACES = " ".join(f'xmlns:p{number}="{"u" * 256}"' for number in range(32))
+PREFIXES = "".join(f"p{number}:" for number in range(32))
+COPY = "<AppHdr><CpyDplct>COPY</CpyDplct></AppHdr>"
+
+
+def test_a_bulk_file_keeps_encoding_inherited_namespaces_and_headers() -> None:
+    namespace = "urn:iso:std:iso:20022:tech:xsd:sese.023.001.11"
+    prefixed = DOCUMENT.replace(f' xmlns="{namespace}"', "").replace("<", "<s:").replace("<s:/", "</s:")
+    messages = [prefixed.replace("SELL-1", f"卖出-{number}") for number in range(300)]
+    inner = f"<Pyld>{COPY}{DOCUMENT}</Pyld><AppHdr/>{''.join(messages)}"
+    data = f'<?xml version="1.0" encoding="GBK"?><Xchg xmlns="x" xmlns:s="{namespace}">{inner}</Xchg>'.encode("gbk")
+    copy, *others = split(data)
+    assert len(data) > 262_144
+    assert [read_request(read_document(each)).tx_id for each in others] == [f"卖出-{number}" for number in range(300)]
+    with pytest.raises(Rejected, match="CpyDplct COPY"):
+        read_document(copy)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        pytest.param(f"<a>{DOCUMENT}{DOCUMENT}", id="cut off"),
+        pytest.param(f"<a>{DOCUMENT}{DOCUMENT}{COPY}</a>", id="last header"),
+        pytest.param(f"<a><m>{DOCUMENT}{COPY}</m><m>{DOCUMENT}</m></a>", id="header after its message"),
+        pytest.param(f"<a>{DOCUMENT}{COPY}</a>", id="one message and its header"),
+        pytest.param(f"<a>{COPY.replace('CpyDplct', 'MsgDefIdr')}{DOCUMENT}</a>", id="another message's header"),
+        pytest.param(f"<!DOCTYPE a><a>{DOCUMENT}{DOCUMENT}</a>", id="doctype"),
+        pytest.param(f"<a>{'<Document/>' * 10_001}</a>", id="many messages"),
+        pytest.param(f"<a>{DOCUMENT}{DOCUMENT}{''.join(f'<n{n}/>' for n in range(10_001))}</a>", id="many names"),
+        pytest.param(f"<a {NAMESPACES}>{f'<Document>{PREFIXES}</Document>' * 5_000}</a>", id="copied namespaces"),
+        pytest.param(f"<a b='{'x' * 400_000}'>{DOCUMENT}{DOCUMENT}</a>", id="long tag"),
+    ],
+)
+def test_nothing_enters_from_a_doubtful_file(text: str) -> None:
+    assert split(text.encode()) == [text.encode()]
+    with pytest.raises(Rejected):
+        read_document(text.encode())

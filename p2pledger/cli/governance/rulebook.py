@@ -38,6 +38,7 @@ def rulebook(
     answer, _ = read_view(directory, node, lambda client, _: client.rulebook(), at=at)
     sections = _sections(answer.statement)
     if not since:
+        sections["messages"] = _message_versions()
         if as_json:
             emit("p2pledger.rulebook/1", {**state_of(answer), "rules": sections})
         else:
@@ -63,6 +64,17 @@ def _sections(book: Rulebook) -> _Sections:
     for line in book.lines:
         sections.setdefault(line.section, {})[line.name] = dict(line.facts)
     return sections
+
+
+def _message_versions() -> dict[str, dict[str, Any]]:
+    """Return the ISO 20022 versions of this program's gateway. They are not part of the ledger's state."""
+    from p2pledger.iso20022.versions import READ, WRITTEN, family
+
+    return {
+        name: {"direction": direction, "versions": tuple(each for each in versions if family(each) == name)}
+        for direction, versions in (("in", READ), ("out", WRITTEN))
+        for name in map(family, versions)
+    }
 
 
 def _differences(before: _Sections, after: _Sections) -> Iterator[dict[str, Any]]:

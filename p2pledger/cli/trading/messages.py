@@ -84,17 +84,16 @@ def take(
     member: MemberOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Check sese.023 instructions and enter them.
+    """Enter instructions (sese.023) and cancellations (sese.020).
 
-    A message enters once, however often it comes. What does not fit goes to the exceptions queue: exit code 1.
+    A file may hold many messages. A message enters once, however often it comes. What does not fit goes to the
+    exceptions queue: exit code 1.
 
     \b
     Example: p2pledger message in sell.xml --as broker-1
     """
-    from p2pledger.iso20022.inbox import MOST_BYTES
-    from p2pledger.iso20022.schemas import require_packages
+    from p2pledger.iso20022.bulk import MAX_FILE_BYTES, split
 
-    require_packages()
     files = []
     for path in paths:
         if str(path) != "-" and not path.exists():
@@ -104,8 +103,11 @@ def take(
         numbers = []
         for path in files:
             with sys.stdin.buffer if str(path) == "-" else path.open("rb") as file:
-                body, source = file.read(MOST_BYTES + 1), os.fsencode(path.name).decode(errors="replace")
-            numbers.append(box.inbox.receive(body, source, box.member, box.account).number)
+                data, source = file.read(MAX_FILE_BYTES + 1), os.fsencode(path.name).decode(errors="replace")
+            bodies = split(data)
+            for place, body in enumerate(bodies, 1):
+                name = f"{source}#{place}" if len(bodies) > 1 else source
+                numbers.append(box.inbox.receive(body, name, box.member, box.account).number)
         _process(box, numbers, directory, node, as_json)
 
 
@@ -147,9 +149,9 @@ def _outcome_text(done: Processed) -> str:
     name, instruction = message.tx_id or message.source, f"instruction {message.instruction.hex()[:16]}"
     if done.outcome == "queued":
         return visible(f"{name}: queued as number {message.number}, {message.code}: {message.reason}")
-    return visible(
-        f"{name}: {'entered' if done.outcome == 'entered' else 'duplicate, entered before'} as {instruction}"
-    )
+    outcome = "entered" if done.outcome == "entered" else "duplicate, entered before"
+    what = instruction if message.tx_id else f"number {message.number}, a request to cancel {instruction}"
+    return visible(f"{name}: {outcome} as {what}")
 
 
 @app.command()
@@ -292,13 +294,14 @@ def _answer(
 
     from p2pledger.cluster.remote import Remote
     from p2pledger.iso20022.answering import Answers
-    from p2pledger.iso20022.settings import Settings
+    from p2pledger.iso20022.settings import Settings, translated
 
     async def run(box: _Mailbox) -> bytes:
         settings, remote = Settings.load(directory), Remote(directory)
         async with remote.connect(member, node) as client, asked_at(client, at) as asked:
             names = await known_names(client, remote)
-            account = account_named_by(names, settings.accounts.get(who, who)) if who else b""
+            spelling = None if who in names.accounts else translated(settings.accounts, who)
+            account = account_named_by(names, settings.accounts.get(who, spelling or who)) if who else b""
             return await make(client, Answers(asked, box.inbox, settings, names, box.may_see), account)
 
     with _mailbox(directory, member) as box:
@@ -332,19 +335,42 @@ def write_rejection(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     member: MemberOption = "",
 ) -> None:
-    """Write the sese.024 for a queued message.
+    """Write the sese.024 or sese.027 for a queued message.
 
     \b
     Example: p2pledger message out rejection 3
     """
-    from p2pledger.iso20022.outgoing import rejection
+    from p2pledger.iso20022.incoming import cancellation_in
+    from p2pledger.iso20022.outgoing import cancellation_advice, rejection
+    from p2pledger.iso20022.settings import Settings
 
     with _mailbox(directory, member) as box:
-        message = box.get(number)
+        message, request = box.get(number), cancellation_in(box.inbox.body(number))
     if message.instruction:
-        hint = f"Write its status: p2pledger message out status {message.instruction.hex()[:16]}"
+        answer = f"cancellation {number}" if request else f"status {message.instruction.hex()[:16]}"
+        hint = f"Write its status: p2pledger message out {answer}"
         raise InvalidInput(f"message {number} has entered", hint=hint, code="not_open")
-    _write(rejection(message), out)
+    settings = Settings.load(directory)
+    _write(cancellation_advice(message, request, None, settings) if request else rejection(message, settings), out)
+
+
+@out_app.command()
+@command
+def cancellation(
+    number: NumberArgument,
+    out: OutOption = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    member: MemberOption = "",
+) -> None:
+    """Write the status of a cancellation request (sese.027).
+
+    \b
+    Example: p2pledger message out cancellation 3
+    """
+    with _mailbox(directory, member) as box:
+        message = box.get(number)
+    _write(_answer(lambda _, answers, side: answers.cancellation(message), "", directory, node, member, ""), out)
 
 
 @out_app.command()
@@ -394,3 +420,27 @@ def holdings(
         return statement_of_holdings(held.statement, held.height, time_ms, recipient)
 
     _write(_answer(make, who, directory, node, member, at), out)
+
+
+@out_app.command()
+@command
+def transactions(
+    who: WhoArgument,
+    first: Annotated[str, typer.Option("--from", metavar="DAY", help="The first day, such as 2026-03-01.")],
+    last: Annotated[str, typer.Option("--to", metavar="DAY", help="The last day; up to now if not given.")] = "",
+    out: OutOption = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    member: MemberOption = "",
+) -> None:
+    """Write a statement of transactions (semt.017).
+
+    \b
+    Example: p2pledger message out transactions broker-1 --from 2026-03-01 --to 2026-03-31
+    """
+    from p2pledger.iso20022.postings import statement_of_transactions
+
+    async def make(client: Client, answers: Answers, account: bytes) -> bytes:
+        return await statement_of_transactions(client, answers, account, first, last)
+
+    _write(_answer(make, who, directory, node, member, ""), out)

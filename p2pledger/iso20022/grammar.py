@@ -1,0 +1,212 @@
+"""The notation of the tables of elements, and the checks of a document against such a table.
+
+A table is a tree of ``Part``. It has as much of a schema as the gateway depends on: an element without ``content`` is
+not looked into.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import date, datetime
+from decimal import Decimal
+from math import inf
+from typing import Final, Literal, TypeAlias
+from xml.etree.ElementTree import Element
+
+_INSTANCE: Final = "{http://www.w3.org/2001/XMLSchema-instance}"
+_DAY: Final = r"\d{4}-\d\d-\d\d"
+_ZONE: Final = r"(Z|[+-](0\d|1[0-4]):[0-5]\d)?"
+_LEXICAL: Final = {
+    "boolean": ("true|false|1|0", "true or false"),
+    "decimal": (r"[+-]?(\d+\.?\d*|\.\d+)", "a number such as 5012.50"),
+    "date": (_DAY + _ZONE, "a date such as 2026-03-02"),
+    "dateTime": (rf"{_DAY}T\d\d:\d\d:\d\d(\.\d+)?{_ZONE}", "a time such as 2026-03-02T10:00:00Z"),
+}
+_OCCURRENCES: Final = {"": (1, 1), "?": (0, 1), "*": (0, inf)}
+
+Use: TypeAlias = Literal["honoured", "descriptive", "refused"]
+
+
+@dataclass(frozen=True, slots=True)
+class Value:
+    """A simple type of XML Schema with its facets. ``has_currency``: it needs the attribute ``Ccy``."""
+
+    base: str = "string"
+    max_length: float = inf
+    pattern: str = ""
+    codes: tuple[str, ...] = ()
+    digits: int = 0
+    decimals: int = 0
+    is_signed: bool = False
+    has_currency: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """A sequence or a choice. An open group may also have elements that it does not list."""
+
+    parts: tuple[Part, ...]
+    is_choice: bool = False
+    is_open: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """An element. A refused one passes with a value in ``accepted``; ``code`` is the rejection reason otherwise."""
+
+    name: str
+    min_occurs: int
+    max_occurs: float
+    use: Use
+    content: Value | Group | None = None
+    why: str = ""
+    code: str = ""
+    accepted: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """``element`` is a path, followed by the value where others are accepted."""
+
+    element: str
+    why: str
+    code: str
+
+
+BOOLEAN: Final = Value("boolean")
+DATE: Final = Value("date")
+TIME: Final = Value("dateTime")
+NUMBER: Final = Value("decimal", digits=18, decimals=17, is_signed=True)
+FACE_AMOUNT: Final = Value("decimal", digits=18, decimals=5)
+AMOUNT: Final = Value("decimal", digits=18, decimals=5, has_currency=True)
+BIC: Final = Value(pattern="[A-Z0-9]{4}[A-Z]{2}[A-Z0-9]{2}([A-Z0-9]{3})?")
+ISIN: Final = Value(pattern="[A-Z]{2}[A-Z0-9]{9}[0-9]")
+_CURRENCY: Final = Value(pattern="[A-Z]{3}")
+
+
+def text(max_length: int) -> Value:
+    return Value(max_length=max_length)
+
+
+def codes(names: str) -> Value:
+    return Value(codes=tuple(names.split()))
+
+
+def sequence(*parts: Part | list[Part], is_open: bool = False) -> Group:
+    return Group(tuple(each for part in parts for each in (part if isinstance(part, list) else [part])), False, is_open)
+
+
+def choice(*parts: Part | list[Part]) -> Group:
+    return Group(sequence(*parts).parts, is_choice=True)
+
+
+def _occurring(name: str) -> tuple[str, int, float]:
+    """``Name`` is mandatory, ``Name?`` optional and ``Name*`` repeatable."""
+    bare = name.rstrip("?*")
+    return bare, *_OCCURRENCES[name[len(bare) :]]
+
+
+def honoured(name: str, content: Value | Group) -> Part:
+    """An element that the gateway acts on."""
+    return Part(*_occurring(name), "honoured", content)
+
+
+def descriptive(names: str) -> list[Part]:
+    """Elements that have no effect on settlement."""
+    return [Part(*_occurring(name), "descriptive") for name in names.split()]
+
+
+def refused(names: str, why: str, code: str = "OTHR") -> list[Part]:
+    """Elements that ask for something that the ledger cannot do."""
+    return [Part(*_occurring(name), "refused", None, why, code) for name in names.split()]
+
+
+def only(name: str, content: Value, accepted: str, why: str, code: str = "OTHR") -> Part:
+    """An element that is refused unless it has one of the accepted values."""
+    return Part(*_occurring(name), "refused", content, why, code, tuple(accepted.split()))
+
+
+def faults(element: Element, content: Value | Group | None, path: str, namespace: str) -> Iterator[str]:
+    """Yield each breach of a table, with the path of its element. ``namespace`` has its braces."""
+    if content is None:
+        return
+    attributes = {name: value for name, value in element.attrib.items() if not name.startswith(_INSTANCE)}
+    if isinstance(content, Value):
+        yield from _value_faults(path, element.text or "", content)
+        if content.has_currency and "Ccy" not in attributes:
+            yield f"{path}/@Ccy is missing"
+        elif content.has_currency:
+            yield from _value_faults(f"{path}@Ccy", attributes.pop("Ccy"), _CURRENCY)
+        content = Group(())
+    elif any((each or "").strip() for each in (element.text, *(child.tail for child in element))):
+        yield f"{path} has text where elements belong"
+    for name in attributes:
+        yield f"{path} may not have the attribute {name[:60]}"
+    parts = {part.name: part for part in content.parts}
+    names = [each.tag.removeprefix(namespace) if each.tag[0] == "{" else f"{{}}{each.tag}" for each in element]
+    counts, order, reached = Counter(names), list(parts), 0
+    for name, part in parts.items():
+        if counts[name] < part.min_occurs and not content.is_choice:
+            yield f"{path}/{name} is missing"
+        elif counts[name] > part.max_occurs:
+            yield f"{path}/{name} occurs {counts[name]} times, and may occur {part.max_occurs}"
+    if content.is_choice and len(counts) != 1:
+        yield f"{path} needs exactly one of {', '.join(parts)}"
+    for name, child in zip(names, element, strict=True):
+        if name not in parts:
+            if not content.is_open:
+                yield f"{path}/{name[:100]} is not in the schema"
+            continue
+        if order.index(name) < reached:
+            yield f"{path}/{name} must come before {order[reached]}"
+        reached = order.index(name)
+        yield from faults(child, parts[name].content, f"{path}/{name}", namespace)
+
+
+def refusals(element: Element, group: Group, path: str = "") -> Iterator[Refusal]:
+    """Yield the refused elements below one that has no faults."""
+    parts = {part.name: part for part in group.parts}
+    for child in element:
+        part, value = parts[child.tag.rpartition("}")[2]], (child.text or "").strip()
+        if isinstance(part.content, Group):
+            yield from refusals(child, part.content, f"{path}{part.name}/")
+        elif part.use == "refused" and value not in part.accepted:
+            yield Refusal(f"{path}{part.name}{f' {value}' if part.accepted else ''}", part.why, part.code)
+
+
+def _value_faults(path: str, given: str, value: Value) -> Iterator[str]:
+    if demand := _demand(given, value):
+        yield f"{path} is {given[:60]!r}, and must {demand}"
+
+
+def _demand(given: str, value: Value) -> str:
+    """Return what a text must be or have; empty if it is valid."""
+    if value.codes:
+        return "" if given in value.codes else f"be one of {', '.join(value.codes)}"
+    if value.pattern:
+        return "" if re.fullmatch(value.pattern, given) else f"match {value.pattern}"
+    if value.base == "string":
+        return "" if 1 <= len(given) <= value.max_length else f"have 1 to {value.max_length} characters"
+    (form, words), given = _LEXICAL[value.base], given.strip(" \t\r\n")
+    if not re.fullmatch(form, given, re.ASCII):
+        return f"be {words}"
+    if value.base == "decimal":
+        whole, _, fraction = given.lstrip("+-").partition(".")
+        fraction = fraction.rstrip("0")
+        if len(fraction) > value.decimals:
+            return f"have at most {value.decimals} decimals"
+        if len(whole.lstrip("0") + fraction) > value.digits:
+            return f"have at most {value.digits} digits"
+        if not value.is_signed and Decimal(given) < 0:
+            return "be at least 0"
+    elif value.base != "boolean":
+        try:
+            date.fromisoformat(given[:10])
+            if "T" in given:
+                datetime.fromisoformat(given.replace("T24:00:00", "T00:00:00"))
+        except ValueError:
+            return f"be {words}"
+    return ""

@@ -1,0 +1,200 @@
+"""The statement of transactions (semt.017): the securities that an account received and delivered in a period.
+
+A posting is a movement that changes the holding. Movements between the buckets of one account are not postings.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Any, Final
+
+from p2pledger.api.account_statement import account_statement, entries_in
+from p2pledger.api.client import Client
+from p2pledger.api.events import Changed, Event, Moved, events_of
+from p2pledger.api.index import earlier
+from p2pledger.iso20022.answering import Answers
+from p2pledger.iso20022.entering import is_security
+from p2pledger.iso20022.outgoing import Recipient, owner_and_account, references, side, written
+from p2pledger.iso20022.versions import POSTINGS
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.responses.views import InstructionStatement, LegLine
+from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.primitives.text.typed_times import read_day
+
+MAX_POSTINGS: Final = 10_000
+_Content = dict[str, Any]
+
+
+async def statement_of_transactions(client: Client, answers: Answers, subject: bytes, first: str, last: str) -> bytes:
+    """Return the semt.017 of an account, or of a party's accounts, from day ``first`` to day ``last`` or to now.
+
+    It needs an index. InvalidInput ``not_expressible`` beyond ``MAX_POSTINGS``.
+    """
+    async with account_statement(client, subject, first, last) as statement:
+        spans, balances = statement.spans, statement.balances
+    opening, closing = (defaultdict[tuple[bytes, str], Decimal](Decimal) for _ in range(2))
+    for balance in balances:
+        if is_security(asset_id(balance.asset)):
+            opening[balance.account, balance.asset] += balance.opening
+            closing[balance.account, balance.asset] += balance.closing
+    span_of = {register: span for span in spans for register in span.registers}
+    assets = {asset: (asset_text(asset), decimals) for asset, decimals in answers.names.decimals.items()}
+    postings, reached, count = defaultdict[tuple[bytes, str], list[_Content]](list), opening.copy(), 0
+    height = max((span.closing.height for span in spans), default=0)
+    async with earlier(client, height) as past:
+        for account in dict.fromkeys(account for account, _ in opening):
+            async for block in entries_in(past, account, b"", spans):
+                events = events_of(account, block, 0, bytes.hex, assets.__getitem__)
+                writer = None
+                for moved in events:
+                    if not (isinstance(moved, Moved) and moved.change and (account, moved.asset) in opening):
+                        continue
+                    span = span_of[asset_id(moved.asset)[12:]]
+                    if not span.opening.height < moved.height <= span.closing.height:
+                        continue
+                    if (count := count + 1) > MAX_POSTINGS:
+                        what = f"the period has more than {MAX_POSTINGS:,} postings"
+                        raise InvalidInput(what, hint="Choose a shorter one", code="not_expressible")
+                    writer = writer or await _Block.of(answers, account, events)
+                    postings[account, moved.asset].append(await writer.posting(moved))
+                    reached[account, moved.asset] += moved.change
+    if reached != closing:
+        raise P2PLedgerError("the postings do not add up to the closing balances", hint="See 'p2pledger statement'")
+    to, details = Recipient(subject, answers.names, answers.settings), defaultdict[bytes, list[_Content]](list)
+    for (account, asset), lines in sorted(postings.items(), key=lambda item: item[0]):
+        isin, _, register = asset.partition("@")
+        details[account].append(
+            {
+                "FinInstrmId/ISIN": isin,
+                "SfkpgPlc/SfkpgPlcFrmt/Prtry": {"Tp": {"Id": "RGST", "Issr": "p2pledger"}, "Id": register},
+                "OpngBal": {"ShrtLngInd": "LONG", "OpngBal/Frst/Qty": _quantity(isin, opening[account, asset], to)},
+                "ClsgBal": {"ShrtLngInd": "LONG", "ClsgBal/Fnl/Qty": _quantity(isin, closing[account, asset], to)},
+                "Tx": lines,
+            }
+        )
+    begins = read_day(first)
+    ends = read_day(last) if last else max([begins, *(span.closing.time_ms // 86_400_000 for span in spans)])
+    has_others = bool(details.keys() - {subject})
+    content: _Content = {
+        "Pgntn": {"PgNb": 1, "LastPgInd": True},
+        "StmtGnlDtls": {
+            "StmtId": f"{subject[:7].hex()}-{begins}-{height}",
+            "StmtPrd/FrDtToDt": {"FrDt": day_text(begins), "ToDt": day_text(ends)},
+            "Frqcy/Cd": "ADHO",
+            "UpdTp/Cd": "COMP",
+            "StmtBsis/Cd": "SETT",
+            "ActvtyInd": bool(details),
+            "SubAcctInd": has_others,
+        },
+        **owner_and_account(subject, to),
+    }
+    if has_others:
+        content["SubAcctDtls"] = [
+            {**owner_and_account(account, to), "ActvtyInd": True, "FinInstrmDtls": lines}
+            for account, lines in details.items()
+        ]
+    else:
+        content["FinInstrmDtls"] = details.get(subject)
+    return written(POSTINGS, {"SctiesTxPstngRpt": content}, answers.settings)
+
+
+def _quantity(isin: str, units: Decimal, to: Recipient) -> _Content:
+    face = to.settings.face_values.get(isin)
+    return {"FaceAmt": units * face} if face else {"Unit": units}
+
+
+def _terms(leg: LegLine) -> tuple[str, str, str, Decimal]:
+    return leg.giver.hex(), leg.taker.hex(), asset_text(leg.asset), Decimal(leg.amount).scaleb(-leg.decimals)
+
+
+@dataclass(frozen=True, slots=True)
+class _Block:
+    """An account's events in one block.
+
+    A movement does not always name its instruction, so ``settled`` finds it by the terms of a leg. Each leg explains
+    one movement. ``moves``: the other movements that change a holding, by their transaction or reference.
+    """
+
+    answers: Answers
+    account: bytes
+    settled: dict[tuple[str, str, str, Decimal], list[tuple[bytes | None, InstructionStatement]]]
+    moves: dict[bytes | str, list[Moved]]
+
+    @classmethod
+    async def of(cls, answers: Answers, account: bytes, events: Sequence[Event]) -> _Block:
+        block, seen = cls(answers, account, defaultdict(list), defaultdict(list)), set[bytes]()
+        for event in events:
+            if isinstance(event, Moved) and event.change:
+                block.moves[event.transaction or event.reference].append(event)
+            elif isinstance(event, Changed) and event.what == "instruction" and event.identifier not in seen:
+                if event.after.startswith("settled") and not event.before.startswith("settled"):
+                    told = await answers.principal((await answers.client.instruction(event.identifier)).statement)
+                    seen.update((told.line.id, told.pair))
+                    for leg in told.legs:
+                        block.settled[_terms(leg)].append((event.transaction, told))
+        return block
+
+    async def posting(self, moved: Moved) -> _Content:
+        to = Recipient(self.account, self.answers.names, self.answers.settings)
+        asset, told = asset_id(moved.asset), self._instruction_of(moved)
+        posting: _Content = {
+            "AcctOwnrTxId": "NONREF",
+            "AcctSvcrTxId": f"{moved.height}-{moved.cursor.rpartition('-')[2]}",
+        }
+        if told is None:
+            payments = list(self._payments_beside(moved))
+        else:
+            own, to = await self.answers.own_side(told.line.id, "", self.account)
+            posting |= {**references(own.told, to), "CmonId": own.told.line.reference}
+            payments = list(self._payments_of(told, moved, to))
+        activity = "CORP" if moved.cause == "redemption" else "SETT"
+        kind = (to.request and to.request.transaction_type) or ("TRAD" if told else "")
+        posting["TxDtls"] = {
+            "TxActvty/Cd": activity,
+            "SttlmTxOrCorpActnEvtTp/SctiesTxTp/Cd": kind,
+            "SctiesMvmntTp": "DELI" if moved.change < 0 else "RECE",
+            "Pmt": "APMT" if payments else "FREE",
+            "PstngQty/Qty": _quantity(moved.asset.partition("@")[0], moved.amount, to),
+            "PstngAmt": payments[0] if len(payments) == 1 else None,
+            "TradDt/Dt/Dt": told and day_text(told.trade_day),
+            "FctvSttlmDt/DtTm": time_text(moved.time_ms),
+            "SttlmDt/Dt/Dt": told and day_text(told.line.settle_day),
+            "DlvrgSttlmPties": side(bytes.fromhex(moved.source), asset, to) if moved.source else None,
+            "RcvgSttlmPties": side(bytes.fromhex(moved.target), asset, to) if moved.target else None,
+            "TxAddtlDtls": (moved.operation or moved.cause).replace("_", " "),
+        }
+        return posting
+
+    def _instruction_of(self, moved: Moved) -> InstructionStatement | None:
+        candidates = self.settled.get((moved.source, moved.target, moved.asset, moved.amount), [])
+        fitting = [each for each in candidates if each[0] == moved.transaction and moved.operation != "transfer"]
+        if not fitting:
+            return None
+        found = next((each for each in fitting if each[1].line.id.hex() == moved.reference), fitting[0])
+        candidates.remove(found)
+        return found[1]
+
+    def _payments_of(self, told: InstructionStatement, moved: Moved, to: Recipient) -> Iterator[_Content | None]:
+        """Yield the payments of an instruction; None for one that several deliveries share."""
+        payments = [leg for leg in told.legs if not is_security(leg.asset)]
+        for leg in payments:
+            goes_along = moved.source == leg.giver.hex() or moved.target == leg.taker.hex()
+            pays = to.request.pays if to.request else (moved.change < 0) == goes_along
+            yield _amount(*_terms(leg)[2:], pays=pays) if len(told.legs) == len(payments) + 1 else None
+
+    def _payments_beside(self, moved: Moved) -> Iterator[_Content | None]:
+        """Yield the money that moved the other way in the same transaction or for the same object."""
+        key = moved.transaction or moved.reference
+        together = self.moves[key] if key else []
+        kinds = Counter(is_security(asset_id(each.asset)) for each in together)
+        for each in together:
+            if not is_security(asset_id(each.asset)) and (each.change < 0) != (moved.change < 0):
+                yield _amount(each.asset, each.amount, pays=each.change < 0) if kinds[True] == 1 else None
+
+
+def _amount(money: str, amount: Decimal, *, pays: bool) -> _Content:
+    return {"Amt": {"@Ccy": money.partition("@")[0], "#": amount}, "CdtDbt": "DBIT" if pays else "CRDT"}
