@@ -1,12 +1,12 @@
 """The 65 fields of a transaction report under MiFIR (Delegated Regulation (EU) 2017/590, "RTS 22", Annex I, Table 2).
 
 The ledger sees settlement, and the report is about execution. So this is the ledger's part of a report and no filing.
-``FIELDS`` says of each field where it comes from, or why the ledger cannot know it. Nothing is guessed.
+``FIELDS`` says of each field where it comes from, or why the ledger cannot know it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from functools import cache, lru_cache, partial
 from types import MappingProxyType
@@ -19,8 +19,10 @@ from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.reports.instructions import Instructions
 from p2pledger.reports.names import find_party, party_text
 from p2pledger.reports.trades import Trade
+from p2pledger.server.index.past import Past
 
 __all__ = ["FIELDS", "ReportField", "ReportedTrade", "transaction_report"]
 
@@ -68,7 +70,7 @@ class ReportedTrade:
 _PERSON: Final = "no", "the ledger keeps no personal data"
 _FIRM: Final = "no", "only the firm knows it"
 _DERIVATIVE: Final = "no", "for derivatives; this report covers securities"
-_DESCRIBED: Final = "partly", "if the depository has described the instrument"
+_DESCRIBED: Final = "partly", "if the depository has described the instrument; not needed for a listed one"
 
 
 def _side(who: str, decision: str) -> tuple[tuple[str, str, str], ...]:
@@ -101,7 +103,7 @@ _TABLE: Final = (
     ("Derivative notional increase/decrease", *_DERIVATIVE),
     ("Price", "partly", "payment divided by quantity: accrued interest and commission cannot be taken out"),
     ("Price currency", "partly", "of the payment; unknown in a basket"),
-    ("Net amount", "partly", "the payment; unknown in a basket"),
+    ("Net amount", "partly", "the payment, for debt instruments only; unknown in a basket"),
     ("Venue", "partly", "the ledger knows the venue's name; you give its MIC"),
     ("Country of the branch membership", *_FIRM),
     ("Up-front payment", *_DERIVATIVE),
@@ -131,9 +133,35 @@ _TABLE: Final = (
     ("Short selling indicator", "no", "the seller may hold or borrow securities outside the ledger"),
     ("OTC post-trade indicator", *_FIRM),
     ("Commodity derivative indicator", *_DERIVATIVE),
-    ("Securities financing transaction indicator", "no", "an instruction does not state its purpose"),
+    ("Securities financing transaction indicator", "no", "the ledger does not store the purpose of an instruction"),
 )
 FIELDS: Final = tuple(ReportField(number, *field) for number, field in enumerate(_TABLE, 1))
+
+
+def is_debt(trade: Trade, cfi: str) -> bool | None:
+    """By the CFI code, else by the category letter that Chinese ISINs have after their country. None: unknown."""
+    return cfi.startswith("D") if cfi else {b"CND": True, b"CNE": False}.get(trade.security[:3])
+
+
+def is_listed(venue: str) -> bool:
+    """By field 36, where XOFF is a listed instrument traded off venue and XXXX an unlisted one."""
+    return venue not in ("", "XXXX")
+
+
+def without_financing(
+    past: Past, read: Reading, settled: Iterable[Trade], is_financing: Callable[[Sequence[bytes]], bool]
+) -> Iterator[Trade]:
+    """Leave out securities financing and collateral, which are not transactions (RTS 22, Article 2(5)).
+
+    ``is_financing`` gets the identifiers of a trade's instructions.
+    """
+    instructions = Instructions(past, read)
+    for trade in settled:
+        if trade.way == "instruction":
+            pair = instructions.at(trade.id, trade.height).row.pair
+            if is_financing([trade.id, pair] if pair else [trade.id]):
+                continue
+        yield trade
 
 
 def transaction_report(
@@ -152,10 +180,14 @@ def transaction_report(
     for trade in settled:
         buyer, seller, mic = lei_of(trade.buyer), lei_of(trade.seller), mics.get(trade.venue, "")
         instrument, is_timed = described(trade.security), trade.way == "offer"
-        there = {
+        there: dict[int, object] = {
             3: trade.reference or not trade.venue, 4: entity, 7: buyer, 16: seller, 28: is_timed, 33: trade.money,
-            34: trade.money, 35: trade.money, 36: mic, 43: instrument, 44: instrument, 54: instrument,
+            34: trade.money, 36: mic,
         }  # fmt: skip
+        debt = is_debt(trade, instrument.cfi if instrument else "")
+        there[35] = debt is False or (debt and trade.money)
+        if not (is_listed(mic) if mic else trade.venue) and not (instrument and instrument.mic):
+            there |= {43: instrument, 44: instrument, 54: debt is False or (instrument and instrument.maturity_day)}
         yield ReportedTrade(
             "NEWT",
             f"T{trade.id[:20].hex().upper()}P{trade.part}",
@@ -167,7 +199,7 @@ def transaction_report(
             trade.quantity,
             trade.price,
             asset_text(trade.money).partition("@")[0],
-            trade.value,
+            trade.value if debt else None,
             mic,
             asset_text(trade.security).partition("@")[0],
             asset_of(trade.security).name,
@@ -177,5 +209,5 @@ def transaction_report(
             trade.buyer,
             trade.seller,
             trade.venue,
-            tuple(number for number, value in there.items() if not value),
+            tuple(sorted(number for number, value in there.items() if not value)),
         )

@@ -9,6 +9,7 @@ import re
 from itertools import groupby, islice
 from typing import Annotated, Final
 
+from p2pledger.iso20022.financing import financing_test
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.schema.field_types import Account
@@ -18,7 +19,13 @@ from p2pledger.reports.fails import Fail, FailGroup, fails, grouped
 from p2pledger.reports.names import find_assets
 from p2pledger.reports.period import period_of
 from p2pledger.reports.trades import Trade, trades
-from p2pledger.reports.transaction_report import FIELDS, ReportedTrade, ReportField, transaction_report
+from p2pledger.reports.transaction_report import (
+    FIELDS,
+    ReportedTrade,
+    ReportField,
+    transaction_report,
+    without_financing,
+)
 from p2pledger.reports.venues import VenueTimes, venue_times
 from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Limit, Offset, Resource, page_of, read
@@ -117,7 +124,9 @@ def transactions_report(
 ) -> TransactionReport:
     """The ledger's part of a regulator's transaction report (MiFIR RTS 22), the newest trade first."""
     page = feed(look, party=party, first=first, after=after, limit=limit)
-    return TransactionReport(FIELDS, tuple(transaction_report(look.read, page.lines, party=party)), page.next)
+    with financing_test(look.directory.resolve().parent.parent, look.past.genesis.network_id) as is_financing:
+        settled = without_financing(look.past, look.read, page.lines, is_financing)
+        return TransactionReport(FIELDS, tuple(transaction_report(look.read, settled, party=party)), page.next)
 
 
 _TAG: Final = "Reports"

@@ -2,6 +2,7 @@
 
 import csv
 import io
+from pathlib import Path
 
 import pytest
 
@@ -84,11 +85,37 @@ def test_a_transaction_report_says_what_it_lacks(market: Market) -> None:
     filled = {int(name[1:].partition("_")[0]): value for name, value in line.items() if name[1].isdigit()}
     wanted = {3: "B-1", 4: LEI, 7: LEI, 16: "", 28: market.day(0), 30: "10", 34: "CNY", 36: "XSHG", 41: BOND[:12]}
     assert wanted.items() <= filled.items()
-    assert line["missing"] == [16, 28, 43, 44, 54]
+    assert line["missing"] == [16, 28]
+    lines = market.lines("report", "transactions", of="f41_instrument f35_net_amount venue missing")
+    assert {amount for isin, amount, _, _ in lines if isin == SHARE[:12]} == {None}
+    assert (line["f35_net_amount"], lines[0][1:]) == ("1000.00", ("5012.50", "", [4, 7, 28, 36, 43, 44, 54]))
     assert sorted([*filled, *(field["number"] for field in told["unknown_fields"])]) == list(range(1, 66))
     references = {each["f2_reference"] for each in market.lines("report", "transactions")}
     assert len(references) == 7
     assert all(each.isalnum() and len(each) <= 52 for each in references)
+
+
+def test_a_supplement_completes_a_transaction_report(market: Market, tmp_path: Path) -> None:
+    (path := tmp_path / "firm.csv").write_text(
+        "Our fields\nTrade;f5;6;f25;f29_capacity;f59;f65;f16;f28;f36;exclude\n"
+        f";TRUE;{LEI};false;DEAL;NORE;false;;;XOFF;\n"
+        f"B-1;;;;AOTC;;;{LEI};2026-03-02T10:15:00Z;XSHG;\n=A-1;;;;;;;;;;true\nB-2;;;;;;;;;;true\n",
+        encoding="utf-16",
+    )
+    done = market.run("report", "transactions", "--party", "broker-1", "--supplement", path, "--json")
+    direct, venue = done.values["lines"]
+    assert [name.partition("_")[0] for name in venue][:65] == [f"f{number}" for number in range(1, 66)]
+    told = [(each["f29_trading_capacity"], each["f36_venue"], each["missing"]) for each in (direct, venue)]
+    assert told == [("DEAL", "XOFF", [7, 28]), ("AOTC", "XSHG", [])]
+    assert "such as B-2" in done.talk
+    for text, fault in (
+        ("trade,f29\n,SELL", "column f29 is 'SELL'"),
+        ("trade,capacity\n,DEAL", "column 'capacity'"),
+        ("trade,f29\nA,DEAL\nA,AOTC", "A is there twice"),
+    ):
+        path.write_text(text)
+        done = market.run("report", "transactions", "--supplement", path)
+        assert (done.code, done.data, fault in done.talk) == (2, "", True)
 
 
 @pytest.mark.parametrize("report", ["feed", "venues", "fails", "exposure", "transactions"])

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, say
+from p2pledger.cli.output import command, counted, say
 from p2pledger.cli.shared.report_options import (
     CsvOption,
     FromOption,
@@ -20,6 +21,7 @@ from p2pledger.cli.shared.report_options import (
 )
 from p2pledger.cli.shared.views import AtOption, LookOption
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.display import visible
 
 __all__ = ["app"]
 
@@ -170,25 +172,46 @@ def transactions(
     reader: LookOption = "",
     as_json: JsonOption = False,
     as_csv: CsvOption = False,
+    supplement: Annotated[
+        Path | None, typer.Option("--supplement", help="A CSV file with the fields that only the firm knows.")
+    ] = None,
 ) -> None:
     """Fill the fields of a MiFIR transaction report.
 
-    The fields are those of RTS 22. The ledger knows only some, so the firm has to complete the report before filing.
+    The fields are those of RTS 22. The ledger knows only some, and --supplement adds the others.
 
     \b
     Examples: p2pledger report transactions --party broker-1 --mic VENUE-A=XSHG --csv
               p2pledger report transactions --fields
     """
+    from p2pledger.iso20022.financing import financing_test
     from p2pledger.primitives.market.instruments import mic_is_valid
+    from p2pledger.primitives.text.saved_text import text_of
     from p2pledger.reports.names import party_text
     from p2pledger.reports.trades import trades
-    from p2pledger.reports.transaction_report import FIELDS, ReportedTrade, ReportField, transaction_report
+    from p2pledger.reports.transaction_report import (
+        FIELDS,
+        ReportedTrade,
+        ReportField,
+        transaction_report,
+        without_financing,
+    )
+    from p2pledger.reports.transaction_supplement import CompletedTrade, Supplement, completed_report
+    from p2pledger.storage.files import read_bounded
 
     form = one_format(as_json, as_csv)
     if only_fields:
         print_lines(form, "report.transactions.fields", {}, ReportField, FIELDS)
         return
-    with opened(directory, node, reader, first, last) as source:
+    own = None
+    if supplement is not None:
+        if not supplement.is_file():
+            raise InvalidInput(f"there is no file {supplement}", code="no_file")
+        own = Supplement.read(text_of(read_bounded(supplement), str(supplement)), str(supplement))
+    with (
+        opened(directory, node, reader, first, last) as source,
+        financing_test(directory, source.past.genesis.network_id) as is_financing,
+    ):
         mics = {}
         for given in mic or ():
             venue, _, code = given.rpartition("=")
@@ -198,6 +221,13 @@ def transactions(
         firm, unknown = _party(source, party), tuple(field for field in FIELDS if field.known == "no")
         settled = trades(source.past, source.read, source.after, asset=_assets(source, asset), party=firm)
         about = {"after_height": source.after, **source.about, "unknown_fields": plain(unknown)}
+        settled = without_financing(source.past, source.read, settled, is_financing)
+        if own is not None:
+            completed = completed_report(source.read, settled, own, party=firm, mics=mics)
+            print_lines(form, "report.transactions", about, CompletedTrade, completed)
+            if unused := [key for key in own.rows if key and key not in own.used]:
+                say(visible(f"{counted(len(unused), 'row')} of {supplement} met no trade, such as {unused[0][:60]}"))
+            return
         lines = transaction_report(source.read, settled, party=firm, mics=mics)
         print_lines(form, "report.transactions", about, ReportedTrade, lines)
         say(f"the ledger cannot know fields {', '.join(str(field.number) for field in unknown)}; --fields says why")

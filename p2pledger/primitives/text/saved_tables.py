@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
@@ -64,6 +65,11 @@ class Table:
             for name in (*self.decimals, *self.wholes):
                 cells[name] = self._number(number, name, cells[name], point)
             yield Line(number, cells)
+
+    def header(self) -> list[str]:
+        """Return the names in the header as they are written, also those of columns that were not asked for."""
+        number, separator, _, _ = self._layout()
+        return [cell.strip() for cell in _cells(next(islice(_lines(self.text), number - 1, None)), separator)]
 
     def fault(self, number: int, why: str, hint: str = "") -> InvalidInput:
         """The error about a line."""
