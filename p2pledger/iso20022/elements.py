@@ -89,9 +89,9 @@ _TYPE: Final = sequence(
 )
 
 _LINK: Final = sequence(
-    _coded("PrcgPos?", "INFO", "AFTE BEFO WITH", _NO_LINKS, "INVL"),
+    _coded("PrcgPos?", "INFO", "AFTE BEFO WITH", _NO_LINKS, code="INVL"),
     descriptive("MsgNb? Ref"),
-    refused("LkdQty?", _NO_LINKS, "INVL"),
+    refused("LkdQty?", _NO_LINKS, code="INVL"),
     descriptive("RefOwnr?"),
 )
 
