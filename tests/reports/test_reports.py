@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.primitives.text.dates import time_of_text
+from tests.iso20022.official import validated
 from tests.reports.conftest import BOND, CASH, LEI, SHARE, Market
 
 pytestmark = pytest.mark.slow
@@ -146,3 +147,20 @@ def test_bad_input_is_explained(market: Market, arguments: str, what: str) -> No
     done = market.run("report", *arguments.split())
     assert (done.code, done.data) == (2, "")
     assert what in done.talk
+
+
+def test_the_statement_of_transactions_has_offers_baskets_and_orders(market: Market) -> None:
+    def postings(who: str) -> list[tuple[object, ...]]:
+        done = market.run("message", "out", "transactions", who, "--from", market.day(0), "--as", who)
+        assert done.code == 0, done.talk
+        found = [(tx.AcctOwnrTxId, tx.TxDtls) for each in validated(done.data.encode()).FinInstrmDtls for tx in each.Tx]
+        return [
+            (name, each.SctiesMvmntTp, each.PstngQty.Qty.Unit, each.Pmt, each.findtext("{*}PstngAmt/{*}Amt"))
+            for name, each in found
+        ]
+
+    assert postings("broker-4") == [
+        ("A-LATE", "RECE", 1_000_001, "APMT", "700.00"),
+        ("NONREF", "DELI", 8, "APMT", "12.00"),
+    ]
+    assert postings("broker-6") == [("NONREF", "RECE", 7, "APMT", None)] * 2 + [("NONREF", "DELI", 9, "FREE", None)]
