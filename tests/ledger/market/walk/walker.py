@@ -141,6 +141,8 @@ class Walker:
             self.pause(days)
             if number % 2:
                 retention.ask_views(stage)
+        for days in _PAUSES_DAYS if retention.leaks(stage) else ():  # Business may have ended in the last pause.
+            self.pause(days)
         assert not (leaks := retention.leaks(stage)), f"finished rows stay in the state: {dict(leaks)}"
         self.tally.others["legs that left no finished row"] += 1
         self.tally.others["legs that left no open business either"] += not retention.open_business(stage.books)[0]
