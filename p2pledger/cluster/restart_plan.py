@@ -15,7 +15,7 @@ from typing import Final
 
 from p2pledger.cluster.restart_choice import Choice, Report, choose, path_between, restart_after
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.restarts import members_of, require_seatable
+from p2pledger.ledger.restarts import members_of, require_approved, require_seatable
 from p2pledger.ledger.tables import ValidatorsRow
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.node.archive import Archive
@@ -114,6 +114,22 @@ class Plan:
             raise PeerFault("the addresses are not those of the new validators", code="bad_restart")
         return choice
 
+    def require_approved(self, genesis: Genesis) -> None:
+        """Raise PeerFault ``too_few_approvals`` unless enough of the members that the file names have signed."""
+        seated = self.record.sets.get(self.restart.header.epoch, self.restart.validators)
+        require_approved(self.restart, genesis, self.record.members, seated)
+
+    def stall_risks(self) -> list[str]:
+        """Return a sentence if the new validators have no quorum without the old keys whose vote logs are gone."""
+        record, validators = self.record, self.restart.validators
+        old = {seat.key for each in record.sets.values() for seat in each.members} | {one.key for one in record.reports}
+        gone = old - {report.key for report in record.reports if report.knows_votes}
+        seats = [seat for seat in validators.members if seat.key in gone]
+        if validators.total_weight - sum(seat.weight for seat in seats) >= validators.quorum:
+            return []
+        names = ", ".join(sorted(seat.name for seat in seats))
+        return [f"the restart may have no quorum: the cards of {names} name old keys without a reported vote log"]
+
     def check_state(self, genesis: Genesis, archive: Archive, final: Entry) -> bool:
         """Compare the members, validators and roots with a node's own. Return False if the node is too far behind.
 
@@ -133,9 +149,10 @@ class Plan:
         own = restart_after(genesis, restart.blocks[:-1], last.header, outcome, restart.validators.members, record.hash)
         known = range(record.base.header.epoch, restart.header.epoch + 2)
         sets = {epoch: Epochs(genesis).validators(outcome.version, epoch) for epoch in record.sets if epoch in known}
+        seated = Epochs(genesis).validators(outcome.version, restart.header.epoch)
         for what, agrees in (
             ("state", own.header == restart.header),
-            ("members", members_of(outcome.version, genesis) == record.members),
+            ("members", members_of(outcome.version, genesis, seated) == record.members),
             ("validators", sets == record.sets),
         ):
             if not agrees:
@@ -168,7 +185,8 @@ def propose(
         hint = "Propose on another survivor"
         raise InvalidInput("no report proves the newest final block of this node", hint=hint, code="no_certificate")
     contacts = tuple(contact for _, contact in seats)
-    record = Record(base, tuple(reports), sets, members_of(outcome.version, genesis), contacts)
+    seated = epochs.validators(outcome.version, epochs.after(last.height))
+    record = Record(base, tuple(reports), sets, members_of(outcome.version, genesis, seated), contacts)
     restart = restart_after(genesis, path, last.header, outcome, [seat for seat, _ in seats], record.hash)
     require_seatable(outcome.version, restart.validators)
     return Plan(genesis.hash, restart, record)

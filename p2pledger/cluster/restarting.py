@@ -14,7 +14,6 @@ from p2pledger.cluster.consortium import load_genesis
 from p2pledger.cluster.institution import NETWORK_JSON, Institution
 from p2pledger.cluster.restart_choice import Report, report_of
 from p2pledger.cluster.restart_plan import Plan, propose
-from p2pledger.ledger.restarts import require_approved
 from p2pledger.node.chain import Entry
 from p2pledger.node.replay import replay
 from p2pledger.primitives.chain.genesis import Genesis
@@ -237,28 +236,34 @@ def assemble(plan: Plan, files: Sequence[Path]) -> Plan:
 
 
 def _accepting(
-    plan: Plan, directory: Path, known_hash: bytes | None, institution: Institution | None
+    plan: Plan, directory: Path, known_hash: bytes | None, institution: Institution | None, on_trust: bool
 ) -> Genesis | None:
     """Return the genesis that accepts a plan, or None if the one here does already."""
     genesis = restartable_genesis(directory)
     if plan.new_hash in genesis.hashes:
         _require_hash(plan, known_hash)
         return None
-    require_approved(plan.restart, plan.record.members)
-    check(plan, directory, known_hash, institution)
+    plan.require_approved(genesis)
+    if not (check(plan, directory, known_hash, institution) or genesis.vouches_for(plan.restart) or on_trust):
+        raise InvalidInput(
+            "too few founders have signed this restart with their first keys, and no node here knows the members",
+            why="whoever made the file may have invented its list of members",
+            hint="Nothing was done. If several members confirm the genesis hash, pass --accept-risk",
+            code="risk_not_accepted",
+        )
     return genesis.restarted(plan.restart)
 
 
-def accept_in_file(plan: Plan, path: Path, known_hash: bytes | None) -> None:
+def accept_in_file(plan: Plan, path: Path, known_hash: bytes | None, *, on_trust: bool = False) -> None:
     """Accept a restart in the bare genesis file of a program or a light client."""
-    if (genesis := _accepting(plan, path, known_hash, None)) is not None:
+    if (genesis := _accepting(plan, path, known_hash, None, on_trust)) is not None:
         write_durably(path, genesis.encode())
 
 
-def accept(plan: Plan, institution: Institution, known_hash: bytes | None) -> None:
-    """Accept a restart. After an interruption, calling it again finishes the work."""
+def accept(plan: Plan, institution: Institution, known_hash: bytes | None, *, on_trust: bool = False) -> None:
+    """Accept a restart; with ``on_trust``, by its hash alone. After an interruption, another call finishes the work."""
     directory = institution.directory
-    genesis = _accepting(plan, directory, known_hash, institution)
+    genesis = _accepting(plan, directory, known_hash, institution, on_trust)
     if genesis is None:
         return
     contacts, height = plan.record.contacts, plan.restart.header.height

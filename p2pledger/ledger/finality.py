@@ -186,6 +186,10 @@ def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> G
     if isinstance(trusted, Genesis) and genesis.hash in trusted.hashes:
         return trusted
     known = trusted_hash(trusted)
+    if known is None and not all(map(genesis.vouches_for, genesis.restarts)):
+        # Anybody can append a restart, and the forged genesis keeps the name and the start of the hash of the true one.
+        what = f"the {kind} rests on a restart that too few founders have signed"
+        raise PeerFault(what, hint="Name the genesis hash that you know", code="wrong_genesis")
     if known is None or known == genesis.hash:
         return genesis
     what, hint = f"the {kind} is about another network", ""

@@ -9,46 +9,53 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from p2pledger import core
-from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.books import Books, Readable, validators_in_force
 from p2pledger.ledger.market.conditions.membership import MemberRow, is_expelled
 from p2pledger.ledger.market.conditions.parties import party_named
+from p2pledger.ledger.market.features.governance.progress import fail_seat_changes
 from p2pledger.ledger.tables import Account, Table, ValidatorsRow, validators_key
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.restarts import Restart
 from p2pledger.primitives.chain.validators import Validators, quorum_of
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.lookalikes import name_is_clean
 from p2pledger.primitives.names import account_named, account_of_key
 from p2pledger.primitives.policies import Policy
 
 
-def members_of(state: Readable, genesis: Genesis) -> dict[str, Policy]:
-    """Return the policy of each founder and admitted member that is not expelled, by name."""
+def members_of(state: Readable, genesis: Genesis, seated: Validators) -> dict[str, Policy]:
+    """Return the policy of each founder and admitted member that is not expelled, by the name of its account.
+
+    A party can be renamed, even to another's former name. So a renamed latecomer without a seat goes by its account.
+    """
     books = Books(state)
+    names = {account_named(each.name): each.name for each in seated.members}
     accounts = {member.account: member.name for member in genesis.members}
     for key, _ in books.rows(MemberRow):
-        party = party_named(books, key[1:33])
-        accounts[key[1:33]] = key[1:33].hex() if party is None else party.name
+        account = key[1:33]
+        if (party := party_named(books, account)) is not None:
+            names[account_named(party.name)] = party.name
+        accounts[account] = names.get(account, f"account {account.hex()}")
     rows = {name: books.account(account) for account, name in accounts.items() if not is_expelled(books, account)}
     return {name: row.policy for name, row in sorted(rows.items()) if row is not None}
 
 
-def approving_members(restart: Restart, members: Mapping[str, Policy]) -> list[str]:
-    """Return the names of the members whose policies the valid signatures satisfy."""
-    message = restart.message
-    keys = {key for key, signature in restart.approvals if verify(key, signature, message)}
-    return [
-        name for name, policy in members.items() if policy.satisfied_by(key for key, _ in policy.keys if key in keys)
-    ]
+def require_approved(restart: Restart, genesis: Genesis, members: Mapping[str, Policy], seated: Validators) -> None:
+    """Raise PeerFault ``too_few_approvals`` unless more than two thirds of the members have signed.
 
-
-def require_approved(restart: Restart, members: Mapping[str, Policy]) -> None:
-    """Raise PeerFault ``too_few_approvals`` unless more than two thirds of the members have signed."""
-    count, needed = len(approving_members(restart, members)), quorum_of(len(members))
-    if count < needed:
-        what = f"{count} of {len(members)} members have signed the restart, and it needs {needed}"
-        raise PeerFault(what, code="too_few_approvals")
+    A decree can admit any number of members, and two regulators can replace their keys. Neither reaches a seat, so more
+    than a third of the members with a seat must have signed too. If no member has a seat, the founders stand in.
+    """
+    signed = set(restart.approving(members))
+    anchors, who = members.keys() & {seat.name for seat in seated.members}, "members with a seat"
+    if not anchors:
+        anchors, who = members.keys() & {member.name for member in genesis.members}, "founders"
+    for count, of, needed in (
+        (len(signed), f"{len(members)} members", quorum_of(len(members))),
+        (len(signed & anchors), f"the {len(anchors)} {who}", len(anchors) // 3 + 1 if anchors else 0),
+    ):
+        if count < needed:
+            raise PeerFault(f"{count} of {of} have signed the restart, and it needs {needed}", code="too_few_approvals")
 
 
 def require_seatable(state: Readable, validators: Validators) -> None:
@@ -66,10 +73,12 @@ def require_seatable(state: Readable, validators: Validators) -> None:
 
 
 def execute_restart(parent: core.Version, branch: core.Branch, restart: Restart, genesis: Genesis) -> None:
-    """Seat the validators from the restart block's epoch on, and drop the changes that were scheduled."""
-    require_approved(restart, members_of(parent, genesis))
-    require_seatable(parent, restart.validators)
+    """Seat the validators from the restart block's epoch on, and drop the changes that were scheduled or proposed."""
     books, epoch = Books(branch), restart.header.epoch
+    seated = validators_in_force(parent, epoch)
+    require_approved(restart, genesis, members_of(parent, genesis, seated), seated)
+    require_seatable(parent, restart.validators)
+    fail_seat_changes(books, restart.header.height)
     for key, _ in parent.scan(Table.VALIDATORS, after=validators_key(epoch), limit=16):
         branch.delete(Table.VALIDATORS, key)
     books.put_seats(epoch, ValidatorsRow(restart.validators.members))

@@ -2,23 +2,26 @@
 
 from dataclasses import replace
 from itertools import combinations
+from pathlib import Path
 
 import pytest
 
-from p2pledger.cluster.restart_choice import Report, report_of
+from p2pledger.cluster import restarting
+from p2pledger.cluster.restart_choice import Report, report_of, restart_after
 from p2pledger.cluster.restart_plan import Plan, propose
 from p2pledger.ledger.finality import NO_TURN, FinalityProof, Turn, check_finality, restarted_epochs, turn_of
 from p2pledger.network.peer import Peer
 from p2pledger.node.archive import Recovery
 from p2pledger.node.replay import replay
-from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Chain
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import VoteRecord
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
-from p2pledger.primitives.errors import BadConfiguration, NodeStopped, PeerFault
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, PeerFault
+from p2pledger.primitives.policies import Policy
 from p2pledger.server.contacts import Contact
 from tests.network.small_network import CLIENT_KEY, NODE_KEYS, SmallNetwork, genesis_of
 
@@ -279,3 +282,63 @@ def test_signers_and_nodes_refuse_a_false_restart() -> None:
     network.accept(replace(plan, restart=replace(plan.restart, approvals=approvals)), 0)
     [(_, halt)] = network.halted
     assert "0 of 4 members have signed the restart, and it needs 3" in halt.sentence
+
+
+def test_seats_for_keys_whose_vote_logs_are_gone_are_a_risk() -> None:
+    network = Survivors.founded()
+    network.stop(*range(6))
+    reports = [network.report(0), network.report(1)]
+    assert network.plan(reports, (0, 1, 2, 4)).stall_risks() == []
+    assert "the cards of v2, v3 name old keys" in network.plan(reports, (0, 1, 2, 3)).stall_risks()[0]
+
+
+def certified(genesis: Genesis, header: Header, *signers: int) -> bytes:
+    """Return a proof of a header of epoch 0, signed by these validators of the last restart."""
+    validators = genesis.restarts[-1].validators
+    subject = genesis.network_id, 0, header.view, VoteKind.FINALISE, header.id
+    places = {validators.signer_of(NODE_KEYS[number].public_key): NODE_KEYS[number] for number in signers}
+    certificate = Certificate.of({at: Vote.make(*subject, at, key) for at, key in places.items()})
+    return FinalityProof(genesis.encode(), (), (header.encode(),), certificate.encode()).encode()
+
+
+def rewritten_past(network: Survivors) -> bytes:
+    """Return another first block, certified by the only validator of the last restart, node 4."""
+    later = network.genesis.restarts[-1].header
+    return certified(network.genesis, replace(later, height=1, view=later.view + 1), 4)
+
+
+def test_the_new_validators_cannot_rewrite_the_blocks_below_a_restart() -> None:
+    network = Survivors.founded()
+    network.stop(*range(6))
+    network.accept(network.plan([network.report(0), network.report(1)], (4,)))
+    with pytest.raises(PeerFault, match="abandoned"):
+        check_finality(rewritten_past(network), network.genesis.hash)
+
+
+def test_a_restart_that_names_its_own_members_is_not_taken_on_trust(tmp_path: Path) -> None:
+    network = Survivors.founded()
+    network.stop(*range(6))
+    genesis, honest, forger = network.genesis, network.plan([network.report(0), network.report(1)], (4,)), NODE_KEYS[4]
+    record = replace(honest.record, members={"A": Policy.of(forger.public_key)})
+    final = network.final(0)
+    restart = restart_after(
+        genesis, (), final.block.header, final.outcome, honest.restart.validators.members, record.hash
+    )
+    restart = replace(restart, approvals=((forger.public_key, forger.sign(restart.message)),))
+    forged, file = Plan(genesis.hash, restart, record), tmp_path / "genesis.bin"
+
+    header = replace(restart.header, height=restart.header.height + 1, view=restart.header.view + 1)
+    proof = certified(genesis.restarted(restart), header, 4)
+    assert check_finality(proof, forged.new_hash).header == header
+    with pytest.raises(PeerFault, match="too few founders"):  # Its hash begins like the true one.
+        check_finality(proof)
+
+    file.write_bytes(genesis.encode())
+    with pytest.raises(InvalidInput, match="too few founders"):
+        restarting.accept_in_file(forged, file, forged.new_hash)
+    assert file.read_bytes() == genesis.encode()
+    restarting.accept_in_file(honest, file, honest.new_hash)
+    assert Genesis.decode(file.read_bytes()).hash == honest.new_hash
+    file.write_bytes(genesis.encode())
+    restarting.accept_in_file(forged, file, forged.new_hash, on_trust=True)
+    assert Genesis.decode(file.read_bytes()).hash == forged.new_hash

@@ -5,6 +5,7 @@ import shlex
 import shutil
 import subprocess
 import threading
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,13 @@ import trio
 import p2pledger
 from p2pledger import sync
 from p2pledger.cluster.consortium import load_genesis
+from p2pledger.cluster.network_file import NetworkFile
+from p2pledger.cluster.restart_choice import restart_after
+from p2pledger.node.archive import EmptyArchive, Recovery
+from p2pledger.node.replay import replay
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.keys import Keypair
 from p2pledger.server.config import load_keypair
 from p2pledger.server.restore_detection import has_later_vote
 from p2pledger.storage.store import Store
@@ -216,3 +223,18 @@ def test_other_engines_are_refused(market: Market) -> None:
     market.found(["Alpha"], "--engine", "poa")
     done = market.tried("Alpha", "restart", "report", market.home / "report", "--yes")
     assert (done.code, "a network under poa cannot be restarted" in done.talk) == (2, True)
+
+
+def test_a_founder_does_not_accept_a_restart_that_came_with_the_network_file(market: Market) -> None:
+    market.init("Alpha", *KEEPER)
+    market.init("Client", "--kind", "client", "--role", "broker")
+    market.draft(names := ["Alpha", "Client"])
+    ok("genesis", "assemble", market.founding, *map(market.sign, names), "--out", market.network)
+    network = NetworkFile.load(market.network)
+    genesis, seats = network.genesis, [Validator(Keypair.from_seed(bytes(32)).public_key, 1, "Alpha")]
+    outcome = replay(genesis, EmptyArchive(), Recovery())[0].root.outcome
+    restart = restart_after(genesis, (), genesis.block.header, outcome, seats, bytes(32))
+    market.network.write_bytes(replace(network, genesis=genesis.restarted(restart)).encode())
+    done = market.tried("Client", "node", "join", market.network)
+    assert (done.code, "--genesis-hash" in done.talk) == (2, True)
+    assert not (market.home / "Client" / "genesis.bin").exists()

@@ -100,13 +100,19 @@ def join(
     from p2pledger.cluster.institution import Institution
     from p2pledger.cluster.network_file import NetworkFile
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.server.config import load_config
+    from p2pledger.server.config import GENESIS_FILE, load_config
     from p2pledger.storage.tables import CHAIN_FILE
 
     institution, network = Institution.load(directory), NetworkFile.load(file)
     found = network.genesis.hash
     if genesis_hash and known_hash(genesis_hash, directory) != found:
         raise InvalidInput(f"this file has the genesis {found.hex()}", where=str(file), code="wrong_network")
+    if network.genesis.restarts and not genesis_hash and not (directory / GENESIS_FILE).exists():
+        raise InvalidInput(
+            "this file holds a restart of the network, which the founders' signatures do not cover",
+            hint="Ask a member for the genesis hash, not by the way the file came, and pass it as --genesis-hash",
+            code="usage",
+        )
     settings: dict[str, Any] = {"from_snapshot": True} if from_snapshot else {}
     if keep is not None:
         settings["keep_blocks"] = keep

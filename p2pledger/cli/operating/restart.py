@@ -93,7 +93,8 @@ def propose(
     _require_new(file)
     cards = [card for path in validators for card in cards_in(read_toml(path, "card"), str(path))]
     plan = restarting.make_plan(institution, [restarting.load_report(path, genesis) for path in reports], cards)
-    confirm(risks := _risks(plan, genesis), is_accepted=accept_risk)
+    risks = _risks(plan, genesis)
+    confirm(risks + plan.stall_risks(), is_accepted=accept_risk)
     write_new(file, plan.encode())
     _show(plan, file, risks, as_json)
     say(f"next: send {file} to all members, and the genesis hash by another way; each runs 'p2pledger restart sign'")
@@ -158,11 +159,10 @@ def assemble(
 ) -> None:
     """Add the members' signatures. More than two thirds of the members must have signed."""
     from p2pledger.cluster import restarting
-    from p2pledger.ledger.restarts import require_approved
 
     plan = restarting.assemble(restarting.load_plan(file), approvals)
-    risks = _risks(plan, restarting.restartable_genesis(directory))
-    require_approved(plan.restart, plan.record.members)
+    risks = _risks(plan, genesis := restarting.restartable_genesis(directory))
+    plan.require_approved(genesis)
     write_new(out, plan.encode())
     _show(plan, out, risks, as_json)
     say(f"next: send {out} to everybody; each runs 'p2pledger restart accept'")
@@ -194,9 +194,9 @@ def accept(
         raise InvalidInput("there is no genesis file here", where=str(genesis), code="no_file")
     confirm(risks := _risks(plan, restarting.restartable_genesis(genesis or directory)), is_accepted=accept_risk)
     if genesis is None:
-        restarting.accept(plan, Institution.load(directory), known)
+        restarting.accept(plan, Institution.load(directory), known, on_trust=accept_risk)
     else:
-        restarting.accept_in_file(plan, genesis, known)
+        restarting.accept_in_file(plan, genesis, known, on_trust=accept_risk)
     _show(plan, file, risks, as_json)
     say("next: start the node and the programs that use this genesis")
 
@@ -226,12 +226,11 @@ def _risks(plan: Plan, genesis: Genesis) -> list[str]:
 
 
 def _show(plan: Plan, file: Path, risks: list[str], as_json: bool, **more: object) -> None:
-    from p2pledger.ledger.restarts import approving_members
     from p2pledger.primitives.chain.validators import quorum_of
     from p2pledger.primitives.text.display import visible
 
     restart, record = plan.restart, plan.record
-    signed, needed = approving_members(restart, record.members), quorum_of(len(record.members))
+    signed, needed = restart.approving(record.members), quorum_of(len(record.members))
     addresses = {contact.key: contact.address for contact in record.contacts}
     seats = sorted(restart.validators.members, key=lambda seat: seat.name)
     if as_json:

@@ -241,6 +241,13 @@ class Genesis:
         vars(restarted)["founding"] = self.founding  # Its hash is computed once.
         return restarted
 
+    def vouches_for(self, restart: Restart) -> bool:
+        """Return whether more than a third of the founders signed a restart, with the keys that this genesis names.
+
+        Only a node knows the present members. This is all that others can check, and it outlasts most changes of keys.
+        """
+        return 3 * len(restart.approving({member.name: member.policy for member in self.members})) > len(self.members)
+
     def restart_above(self, height: int) -> Restart | None:
         """Return the first restart that a chain of this height has not reached."""
         return next((restart for restart in self.restarts if restart.header.height > height), None)

@@ -33,6 +33,7 @@ shows whether it is abandoned (``Restart.excludes``). Above the restart block, S
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from itertools import pairwise
 from typing import Final
 
@@ -42,6 +43,8 @@ from p2pledger.primitives.codec import Fields, Value, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.hashing import RESTART_SIGN_TAG, RESTART_TAG, tagged_hash
+from p2pledger.primitives.keys import verify
+from p2pledger.primitives.policies import Policy
 
 VIEWS_PER_RESTART: Final = 2**40
 """Thirty years at a thousand views a second."""
@@ -100,7 +103,21 @@ class Restart:
             return header.view <= self.header.view
         if header.height == self.base_height:
             return header.id != self.blocks[0].header.parent
-        return header.height > self.base_height and header.id != self.blocks[header.height - self.base_height - 1].id
+        if header.height < self.base_height:
+            return header.view >= self.header.view  # Else the new validators could certify another past.
+        return header.id != self.blocks[header.height - self.base_height - 1].id
+
+    def approving(self, members: Mapping[str, Policy]) -> list[str]:
+        """Return the names of the members whose policies the valid signatures satisfy."""
+        message, known = self.message, {key for policy in members.values() for key, _ in policy.keys}
+        keys = {
+            key for key, signature in dict(self.approvals).items() if key in known and verify(key, signature, message)
+        }
+        return [
+            name
+            for name, policy in members.items()
+            if policy.satisfied_by(key for key, _ in policy.keys if key in keys)
+        ]
 
     def check(self, genesis_hash: bytes, number: int, epoch_blocks: int) -> None:
         """Raise BadConfiguration unless this can be restart ``number`` (from 1) of the genesis with this hash."""

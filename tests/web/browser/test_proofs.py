@@ -1,15 +1,17 @@
 """Proofs in the page: it comes to the same verdicts as the ledger's own checks."""
 
 import random
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.wait import WebDriverWait
 
-from p2pledger.ledger.finality import check_finality
+from p2pledger.ledger.finality import FinalityProof, check_finality
 from p2pledger.ledger.holding_proof import check_holding
 from p2pledger.primitives.errors import P2PLedgerError
+from tests.cluster.test_restart import Survivors, rewritten_past, voted_by_one
 from tests.ledger.test_finality import CHAIN, GENESIS
 from tests.primitives.samples import spoiled_bytes
 from tests.web.browser.conftest import PATIENCE_S, Page
@@ -29,9 +31,9 @@ Promise.all([import("./proof/finality.js"), import("./proof/bytes.js"), import("
 """
 
 
-def verdict(proof: bytes) -> int | str:
+def verdict(proof: bytes, genesis_hash: bytes = GENESIS.hash) -> int | str:
     try:
-        return check_finality(proof, GENESIS.hash).header.height
+        return check_finality(proof, genesis_hash).header.height
     except P2PLedgerError:
         return "refused"
 
@@ -47,6 +49,38 @@ def test_the_page_accepts_and_refuses_the_same_files_as_the_ledger(page: Page) -
     assert set(expected) >= {1, 3, 8, 17, "refused"}
     page.driver.set_script_timeout(60)
     assert page.driver.execute_async_script(VERDICTS, [file.hex() for file in files], GENESIS.hash.hex()) == expected
+
+
+@pytest.mark.slow
+def test_the_page_judges_proofs_across_restarts_as_the_ledger_does(page: Page) -> None:
+    page.open("?proofs")
+
+    def verdicts(network: Survivors, files: list[bytes]) -> list[int | str]:
+        known = network.genesis.hash
+        found = page.driver.execute_async_script(VERDICTS, [file.hex() for file in files], known.hex())
+        assert found == [verdict(file, known) for file in files]
+        return found
+
+    page.driver.set_script_timeout(60)
+    network = Survivors.founded(5)
+    network.recover((0, 1), (0, 1, 4, 5))
+    network.trade(4)
+    network.recover((1, 4), (1, 3, 4))
+    for _ in range(4):
+        network.trade(3)
+    heights = list(range(1, network.peers[1].final_height + 1))
+    good = [network.proof(1, height) for height in heights]
+    assert verdicts(network, good) == heights
+    assert "refused" in verdicts(network, list(spoiled_bytes(good[-1], random.Random(7), 30)))
+
+    network, lost = voted_by_one()
+    network.stop(*range(6))
+    old = FinalityProof.decode(network.proof(2, lost.height))
+    network.accept(network.plan([network.report(1)], (4,)))
+    genesis, restart = network.genesis, network.genesis.restarts[0]
+    reseated = replace(genesis, restarts=(replace(restart, validators=genesis.validator_set),))
+    files = [replace(old, genesis=each.encode()).encode() for each in (genesis, genesis.founding, reseated)]
+    assert verdicts(network, [*files, rewritten_past(network)]) == ["refused"] * 4
 
 
 @pytest.mark.slow

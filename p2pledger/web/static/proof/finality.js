@@ -2,7 +2,8 @@
 //
 // Headers lead from the block in question up to one that a certificate names; a quorum of the validators of its epoch has
 // signed that one. The validators of epochs 0 and 1 stand in the genesis. For each later epoch a *turn* shows them in a
-// state that those of the epoch before have signed.
+// state that those of the epoch before have signed. A restart in the genesis replaces them from its block on
+// (docs/reference/protocol/restarts.md).
 
 import { ascii, equal, hexOf, join } from "./bytes.js";
 import { isSignature } from "./ed25519.js";
@@ -12,14 +13,16 @@ import { Refused } from "./refused.js";
 import { VALIDATORS, provedRow, taggedHash } from "./rows.js";
 
 const FINALISE = 3n;
+const RESTARTED = 3n; // the version of a genesis with restarts
 const EPOCH_BLOCKS = 18; // its place among the parameters of a genesis
 
 /** What a file proves of the network with this genesis hash (hexadecimal). Refused where it proves nothing. */
 export function checkFinality(data, genesisHash) {
   const fields = Fields.of(data, "finality proof", 5, 1n);
   const genesis = genesisOf(fields.bytes());
-  if (genesis.hash !== genesisHash) {
-    throw new Refused("wrong_genesis", `the file is about another network, with the genesis ${genesis.hash}`);
+  if (hexOf(genesis.hash) !== genesisHash) {
+    const other = genesisHash.startsWith(hexOf(genesis.networkId)) ? "another restart of this network" : "another network";
+    throw new Refused("wrong_genesis", `the file is about ${other}, with the genesis ${hexOf(genesis.hash)}`);
   }
   if (genesis.engine !== "simplex") {
     throw new Refused("wrong_engine", `under ${genesis.engine} nobody signs that a block is final`);
@@ -28,23 +31,71 @@ export function checkFinality(data, genesisHash) {
   for (const turn of fields.array()) sets.push(nextSet(new Fields(turn, "turn", 3), genesis, sets));
   const headers = chainOf(fields.blobs(), genesis, sets);
   const [header, certified] = [headers[0], headers.at(-1)];
-  if (header.height > (header.epoch + 1n) * genesis.epochBlocks) {
-    throw new Refused("closing_block", "a closing block is no part of the chain");
-  }
+  if (isClosing(header, genesis)) throw new Refused("closing_block", "a closing block is no part of the chain");
   const signers = signersOf(fields.bytes(), certified, genesis, sets);
-  return { network: genesis.name, header, signers, validators: sets[certified.epoch] };
+  return { network: genesis.name, header, signers, validators: validatorsOf(certified, genesis, sets) };
 }
 
 /** As far as it matters here: its hash, which was compared with a known one, vouches for the rest. */
 function genesisOf(data) {
   const values = decode(data, "genesis");
+  if (values?.[0] !== RESTARTED) return foundingOf(data, values);
+  const fields = new Fields(values, "genesis", 3, RESTARTED);
+  const founding = fields.bytes();
+  const genesis = foundingOf(founding, decode(founding, "genesis"));
+  return fields.array().reduce((before, item) => restarted(before, new Fields(item, "restart", 4)), genesis);
+}
+
+function foundingOf(data, values) {
   const fields = new Fields(values, "genesis", values?.length);
   fields.integer();
   const [name, , engine] = [fields.text(), fields.text(), fields.text()];
   fields.integer();
   const epochBlocks = fields.array()[EPOCH_BLOCKS];
   const hash = taggedHash("ge1", data);
-  return { hash: hexOf(hash), networkId: hash.subarray(0, 8), name, engine, epochBlocks, validators: seatsOf(fields) };
+  return { hash, networkId: hash.subarray(0, 8), name, engine, epochBlocks, validators: seatsOf(fields), restarts: [] };
+}
+
+/** The genesis after one more restart. Its hash names the restart block, which must cover all else. */
+function restarted(genesis, fields) {
+  const path = fields.blobs().map((block) => Fields.of(block, "block", 3).array());
+  const headers = path.map((values) => headerOf(encode(plain(values))));
+  const [validators, recordHash] = [seatsOf(fields), fields.bytes(32)];
+  const header = headers.at(-1);
+  const isLinked = headers[0]?.height > 0n && headers.slice(1).every((each, place) => isChild(each, headers[place]));
+  const seats = validators.map(({ key, weight, name }) => [key, weight, name]);
+  const commitment = () => taggedHash("rt1", encode([genesis.hash, headers[0].height - 1n, seats, recordHash]));
+  if (!isLinked || !equal(header.proof, commitment())) {
+    throw new Refused("bad_genesis", "a restart was changed, or does not follow this genesis");
+  }
+  const hash = join(genesis.networkId, header.id.subarray(8));
+  return { ...genesis, hash, restarts: [...genesis.restarts, { headers, header, validators }] };
+}
+
+/** Decoded values that `encode` can write again. */
+function plain(values) {
+  if (values.some((value) => value === null || typeof value === "boolean" || Array.isArray(value))) {
+    throw new Refused("malformed", "a header has a field of another type");
+  }
+  return values;
+}
+
+const isChild = (header, below) =>
+  equal(header.parent, below.id) && header.height === below.height + 1n && header.view > below.view;
+
+const isClosing = (header, genesis) => header.height > (header.epoch + 1n) * genesis.epochBlocks;
+
+/** Whether a restart has given up a block, which must not be a closing block. */
+function isAbandoned(header, { headers, header: block }) {
+  const place = header.height - headers[0].height;
+  if (header.height > block.height) return header.view <= block.view;
+  if (place < -1n) return header.view >= block.view;
+  return !equal(header.id, place < 0n ? headers[0].parent : headers[place].id);
+}
+
+/** The set of a header's epoch, or that of the restart whose views it has. */
+function validatorsOf({ view, epoch }, genesis, sets) {
+  return genesis.restarts.findLast(({ header }) => view >= header.view && epoch <= header.epoch + 1n)?.validators ?? sets[epoch];
 }
 
 /** The next field as validators, with the hash that headers name them by. */
@@ -60,16 +111,22 @@ function seatsOf(fields) {
 /** The validators of the first epoch that `sets` does not have: those that a turn proves, or the last ones again. */
 function nextSet(turn, genesis, sets) {
   const before = BigInt(sets.length - 1);
-  const [proof, headers] = [turn.bytes(), chainOf(turn.blobs(), genesis, sets)];
+  const [proof, encoded, certificate] = [turn.bytes(), turn.blobs(), turn.bytes()];
+  // A restart fixes the set of the next epoch, and that of its own if it begins it.
+  const fixed = genesis.restarts.findLast(
+    ({ header }) => header.epoch === before || header.height === (before + 1n) * genesis.epochBlocks + 1n,
+  )?.validators;
+  if (fixed && !proof.length && !encoded.length && !certificate.length) return fixed;
+  const headers = chainOf(encoded, genesis, sets);
   const certified = headers.at(-1);
   if (headers[0].epoch !== before || certified.epoch !== before) {
     throw new Refused("wrong_epoch", `the validators of epoch ${before + 1n} are not shown by epoch ${before}`);
   }
-  signersOf(turn.bytes(), certified, genesis, sets);
+  signersOf(certificate, certified, genesis, sets);
   const key = new Uint8Array(8);
   new DataView(key.buffer).setBigUint64(0, before + 1n);
   const row = provedRow(headers[0].parentStateRoot, proof, VALIDATORS, key);
-  return row ? seatsOf(Fields.of(row, "row of validators", 2, 1n)) : sets.at(-1);
+  return fixed ?? (row ? seatsOf(Fields.of(row, "row of validators", 2, 1n)) : validatorsOf(headers[0], genesis, sets));
 }
 
 function headerOf(data) {
@@ -87,6 +144,8 @@ function headerOf(data) {
     parentStateRoot: fields.bytes(32),
     parentReceiptsRoot: fields.bytes(32),
     validatorsHash: fields.bytes(32),
+    rulesVersion: fields.integer(),
+    proof: fields.bytes(),
   };
 }
 
@@ -101,16 +160,17 @@ function chainOf(encoded, genesis, sets) {
       throw new Refused(code, `the header of height ${height} ${why}`);
     };
     if (!equal(header.networkId, genesis.networkId)) refuse("wrong_network", "is of another network");
-    if (below) {
-      const isChild = equal(header.parent, below.id) && height === below.height + 1n && header.view > below.view;
-      if (!isChild) refuse("broken_chain", "is no child of the one below");
+    if (below && !isChild(header, below)) refuse("broken_chain", "is no child of the one below");
+    if (!isClosing(header, genesis) && genesis.restarts.some((restart) => isAbandoned(header, restart))) {
+      refuse("abandoned_block", "was given up by a restart");
     }
     if (epoch >= sets.length) refuse("wrong_epoch", `is of epoch ${epoch}, whose validators nothing shows`);
     // Closing blocks stand above the last height of their epoch; the first block of an epoch stands on that height.
     const first = epoch * genesis.epochBlocks + 1n;
     const follows = !below || below.epoch === epoch;
     if (height < first || !(follows || height === first)) refuse("wrong_epoch", `is not of epoch ${epoch}`);
-    if (!equal(header.validatorsHash, sets[epoch].hash)) refuse("wrong_validators", "names other validators");
+    const { hash } = validatorsOf(header, genesis, sets);
+    if (!equal(header.validatorsHash, hash)) refuse("wrong_validators", "names other validators");
   });
   return headers;
 }
@@ -130,7 +190,7 @@ function signersOf(data, header, genesis, sets) {
   if (votes.some((vote, place) => place && vote.signer <= votes[place - 1].signer)) {
     throw new Refused("duplicate_signer", "the signers of the certificate are not in order");
   }
-  const seats = sets[epoch];
+  const seats = validatorsOf(header, genesis, sets);
   if (votes.some((vote) => vote.signer >= seats.length)) throw new Refused("unknown_signer", "a signer has no seat");
   const signers = votes.map((vote) => seats[vote.signer]);
   const weightOf = (some) => some.reduce((sum, seat) => sum + seat.weight, 0n);

@@ -23,6 +23,7 @@ from p2pledger.ledger.market.features.governance.members import SearchUnfinished
 from p2pledger.ledger.market.features.governance.rows import (
     HeightRow,
     OptionsRow,
+    PendingRow,
     ProposalRow,
     TimerRow,
     counted_voters,
@@ -115,6 +116,20 @@ def fail_proposal(books: Books, place: BlockContext, timer: bytes) -> None:
         line = replace(row.line, status=ProposalStatus.FAILED, why=Reason.INTERNAL_FAULT.title, decided_height=decided)
         put_proposal(books, replace(row, line=line))
     schedule(books, place.time_ms, DueKind.PROPOSAL, NOBODY)
+
+
+def fail_seat_changes(books: Books, height: int) -> None:
+    """End the pending proposals that seat or unseat a validator. After a restart they could seat a lost key."""
+    for number in [key[33:41] for key, _ in books.rows(PendingRow)]:
+        row, stored = books.row(ProposalRow, ProposalRow.key(number)), books.row(OptionsRow, OptionsRow.key(number))
+        assert row is not None, "a pending proposal has its row"
+        assert stored is not None, "a proposal has its options"
+        options = [stored.options[row.winner - 1]] if row.winner else stored.options
+        changes = (change for option in options for change in decoded(option.changes))
+        if any(isinstance(change, SeatValidator | to.UnseatValidator) for change in changes):
+            why, decided = "a restart has replaced the validators", row.line.decided_height or height
+            line = replace(row.line, status=ProposalStatus.FAILED, why=why, decided_height=decided)
+            put_proposal(books, replace(row, line=line))
 
 
 def request_next_block(books: Books, place: BlockContext) -> None:
