@@ -417,6 +417,11 @@ async def _signers(client: Client, operations: Sequence[Operation], *, may_be_no
     """The accounts that have to sign, as the state is now."""
     accounts = (await client.signers([encode(operation.values()) for operation in operations])).statement.accounts
     if not accounts and not may_be_none:
-        hint = "Check what the operation refers to"
-        raise InvalidInput("what has to be signed for it does not exist yet", hint=hint, code="no_signers")
+        raise no_signers()
     return tuple(accounts)
+
+
+def no_signers() -> InvalidInput:
+    """Return the error for operations of which no signer is known."""
+    hint = "Check what the operation refers to"
+    return InvalidInput("what has to be signed for it does not exist yet", hint=hint, code="no_signers")

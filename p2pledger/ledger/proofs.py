@@ -9,7 +9,7 @@ nobody needs to trust, so everything in them is refused as a peer's fault and no
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.ledger.tables import KEY_WIDTHS
@@ -30,6 +30,16 @@ def prove(version: core.Version, table: int, key: bytes) -> bytes:
     """
     proof = version.prove(table, key)
     return encode((1, int(table), key, proof.leaf, proof.path, proof.tables))
+
+
+def shown_by(data: bytes) -> tuple[int, bytes, bytes]:
+    """Return the table and key of a proof that is known to be valid, and the key of the row that it shows.
+
+    For a proof of absence that is another key, unless the table is empty.
+    """
+    values: Any = decode(data, limit_bytes=MAX_PROOF_BYTES, what="proof")
+    _, table, key, leaf, *_ = values
+    return table, key, key if leaf is None else leaf[0]
 
 
 def verify(root: bytes, data: bytes) -> tuple[int, bytes, bytes | None]:

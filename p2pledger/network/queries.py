@@ -19,7 +19,7 @@ from p2pledger.ledger.market.features.settlement.credit.views import check_trade
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.market.overview import views
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
-from p2pledger.ledger.proofs import prove
+from p2pledger.ledger.proofs import prove, shown_by
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Table, asset_of
 from p2pledger.ledger.transition import simulate
@@ -356,8 +356,8 @@ def _row(node: Node, fields: Fields, reader: Reader) -> answers.RowAnswer:
     """A row of the newest *certified* state: with the header that carries its root, and the header's finalisation."""
     table, key = _place(fields)
     version, height, finalisation = _certified(node)
-    _require_rows(reader, version, [(table, key)])
     value, proof = version.get(table, key), prove(version, table, key)
+    reader.require_proofs([shown_by(proof)])
     return answers.RowAnswer(height, value, proof, node.final_block.encode(), finalisation)
 
 
@@ -367,8 +367,8 @@ def _proofs(node: Node, fields: Fields, reader: Reader) -> answers.ProofsAnswer:
     for item in fields.array("rows", most=_MAX_PROOFS):
         wanted.append(_place(Fields(item, what="row to prove", count=2)))
     version, height, finalisation = _certified(node)
-    _require_rows(reader, version, wanted)
     proofs = tuple([prove(version, *place) for place in wanted])
+    reader.require_proofs([shown_by(proof) for proof in proofs])
     return answers.ProofsAnswer(height, proofs, node.final_block.encode(), finalisation)
 
 
@@ -387,20 +387,6 @@ def _place(fields: Fields) -> tuple[int, bytes]:
         raise _NoAnswer("bad_arguments", f"table {table} has no keys of {len(key)} bytes")
     _refuse_private(table)
     return table, key
-
-
-def _require_rows(reader: Reader, version: core.Version, places: list[tuple[int, bytes]]) -> None:
-    """NotEntitled unless the reader may have the proofs of all these rows."""
-    if reader.reads_all:
-        return
-    holders = reader.holders_in(places)
-    for table, key in places:
-        is_holders = table in (Table.ACCOUNTS, Table.OWNERS) and key in holders
-        if not (is_holders or reader.may_read_row(table, key)):
-            raise reader.refusal(f"this row of table {Table(table).name}")
-        leaf = version.prove(table, key).leaf
-        if leaf is not None and leaf[0] != key and not reader.may_see_beside(table, key, leaf[0]):
-            raise reader.refusal(f"the proof that this row is not in table {Table(table).name}: it would show another")
 
 
 def _is_signed(data: bytes, node: Node) -> bool:

@@ -9,14 +9,17 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection
+from dataclasses import replace
 from typing import Annotated, Any, Final
 
 from p2pledger.api.drafts import Draft, agreed_drafts, require_shown
+from p2pledger.api.ledger import no_signers
 from p2pledger.api.references import INSTRUCTION
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.views import Signers
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
 from p2pledger.primitives.schema.forms import OPTIONAL
 from p2pledger.primitives.text.parsers import parse_json
@@ -125,7 +128,7 @@ async def propose(errand: Errand) -> DraftAnswer:
         await errand.wait_indexed((await (await errand.desk.client()).status()).final_height)
 
     def keep(look: Look) -> DraftAnswer:
-        found = _as_the_ledger_asks(look, made or Draft.decode(errand.body))
+        found = _as_the_ledger_asks(look, Draft.decode(errand.body) if made is None else _with_known_payer(look, made))
         require_shown(found)
         signer = _signer(found, [look.scope.key]) or _signer(found, found.signatures)
         if signer is None:
@@ -136,10 +139,21 @@ async def propose(errand: Errand) -> DraftAnswer:
     return await errand.look(keep)
 
 
+def _known_signers(look: Look, given: Draft) -> tuple[bytes, ...]:
+    found: Signers = look.view("signers", tuple([encode(one.values()) for one in given.transaction.operations]))
+    return found.accounts
+
+
+def _with_known_payer(look: Look, made: Draft) -> Draft:
+    """The node has chosen the payer with its operator's rights. That may be an owner whom the reader must not learn."""
+    if not (known := _known_signers(look, made)):
+        raise no_signers()
+    return Draft(replace(made.transaction, fee_payer=known[0]), {})
+
+
 def _as_the_ledger_asks(look: Look, given: Draft) -> Draft:
     body, asked = given.check(look.past.genesis.network_id, look.height).transaction, {}
-    needed = look.view("signers", tuple([encode(one.values()) for one in body.operations])).accounts
-    for account in (body.fee_payer, *needed):
+    for account in (body.fee_payer, *_known_signers(look, given)):
         row = look.read.books.account(account)
         if row is None:
             raise InvalidInput(f"there is no account {account.hex()} that could sign", code="unknown_account")

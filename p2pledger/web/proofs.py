@@ -9,6 +9,8 @@ from typing import Annotated, Final
 
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.ledger.finality import FinalityProof, Turn, check_finality
+from p2pledger.ledger.holding_proof import HoldingProof
+from p2pledger.ledger.proofs import shown_by
 from p2pledger.ledger.record_proof import check_record
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
@@ -46,6 +48,8 @@ async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
         data = await fetch_holding_proof(client, genesis, who, asset, turns)
     except PeerFault as fault:
         raise InvalidInput(str(fault), code=fault.code) from None
+    shown = [shown_by(row) for row in HoldingProof.decode(data).rows]
+    await errand.look(lambda look: look.scope.require_proofs(shown))  # The node gave them to its operator.
     return File(f"{who.hex()[:16]}.proof", data)
 
 

@@ -42,19 +42,26 @@ async def statement(
 ) -> StatementAnswer:
     """The statement of account of a party, from the day ``first`` to the end of the day ``last``, or until now."""
 
-    def allow(look: Look) -> None:
-        look.read.accounts_for("the statement of", who)
+    def readable(look: Look) -> frozenset[bytes] | None:
+        """The node tells its operator of all accounts of a party, and a custodian may know only some. None: all."""
+        accounts = look.read.accounts_for("the statement of", who)
         if asset:
             look.asset(asset)
+        return None if look.scope.reads_all else frozenset(accounts)
 
-    await errand.look(allow)
+    def shows(*accounts: bytes) -> bool:
+        return allowed is None or not allowed.isdisjoint(accounts)
+
+    allowed = await errand.look(readable)
     client = await errand.desk.client()
     with trio.move_on_after(ANSWER_S):
         making = account_statement(client, who, first, last, asset=asset_text(asset) if asset else "")
         async with errand.desk.long_work, making as made:
-            lines = tuple(islice(made.lines(), MOST_LINES + 1))
-            if len(lines) + len(made.obligations) <= MOST_LINES:
-                return StatementAnswer(not made.faults, made.balances, lines, made.obligations)
+            lines = tuple(islice((line for line in made.lines() if shows(line.account)), MOST_LINES + 1))
+            balances = tuple([each for each in made.balances if shows(each.account)])
+            owed = tuple([each for each in made.obligations if shows(each.debtor, each.creditor)])
+            if len(lines) + len(owed) <= MOST_LINES:
+                return StatementAnswer(all(each.adds_up for each in balances), balances, lines, owed)
     hint = "Ask for fewer days or one asset. p2pledger statement writes one of any length"
     raise TooLong(f"the statement has more than {MOST_LINES:,} lines, or takes too long", hint=hint)
 

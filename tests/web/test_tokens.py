@@ -1,5 +1,6 @@
 """Who reads what over HTTP: tokens by themselves, and in an open and a closed network."""
 
+import json
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
@@ -15,6 +16,8 @@ from p2pledger.cli.oversight import reports
 from p2pledger.cli.usage import narrowed
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import account_named, account_opened
+from p2pledger.primitives.policies import Policy
 from p2pledger.sync import Cluster
 from p2pledger.web.app import RESOURCES
 from p2pledger.web.tokens import LONGEST_MS, Token, read_token
@@ -166,3 +169,39 @@ def test_no_route_or_command_of_a_running_node_shows_a_marked_secret(
     )
     assert len(side) >= 5
     assert outsider == []
+
+
+def test_the_operators_session_with_the_node_tells_a_reader_no_more_than_its_own(
+    cluster: Cluster, web: Web, closed: None
+) -> None:
+    """Erin keeps her own account at CCDC, and two others at CSDC."""
+    ledger, key, day = cluster.ledger("CSDC"), keypair(cluster, "CSDC").public_key, datetime.now(UTC).date()
+    salts = [bytes([number]) * 16 for number in range(3)]
+    erin, second, empty = (account_opened(account_named("CSDC"), salt, Policy.of(key).values()) for salt in salts)
+    for salt in salts:
+        ledger.market.open(opener="CSDC", salt=salt.hex(), policy=f"1 of {key.hex()}").check()
+    ledger.market.register_party(sponsor="CSDC", party=erin.hex(), name="Erin", country="CN", roles="investor").check()
+    for account, custodian in ((erin, "CCDC"), (second, "CSDC"), (empty, "CSDC")):
+        terms = {"owner": erin.hex(), "custodian": custodian, "tier": "investor", "kind": "own"}
+        ledger.market.register_account(account=account.hex(), **terms).check()
+    ledger.transfer("broker-2", erin.hex(), CNY, "11.11").check()
+    web.reach(ledger.transfer("broker-2", second.hex(), CNY, "4242.42").check().height + 1)
+    own, custodian, stranger = (bearer(web, keypair(cluster, name), name) for name in ("CSDC", "CCDC", "broker-4"))
+
+    statement = f"/api/v1/parties/Erin/statement?first={day - timedelta(days=1)}"
+    assert b"4242.42" in web.ask(statement, **own)[1]
+    told = web.ask(statement, **custodian)[1]
+    assert [mark in told for mark in (b"11.11", b"4242.42", second.hex().encode())] == [True, False, False]
+
+    # The issuer may prove holdings of its money. The proof that there is none would show any account's owner.
+    issuer = bearer(web, keypair(cluster, "ICBC"), "ICBC")
+    proofs = [web.ask(f"/api/v1/proofs/holdings/{each.hex()}/{CNY}", **issuer)[0] for each in (second, empty)]
+    assert [response.status for response in proofs] == [200, 403]
+    # And to the account's own keys it would show the holding of a neighbour.
+    assert "would show another" in web.get(f"proofs/holdings/{empty.hex()}/{CNY}", status=403, **own)["detail"]
+
+    # The owner of an account signs its porting first, and would pay the fee.
+    port = {"account": second.hex(), "custodian": "broker-4", "policy": f"1 of {key.hex()}"}
+    body = json.dumps({"operations": [{"operation": "port_account", "fields": port}]}).encode()
+    told = web.ask("/api/v1/drafts", "POST", body, **stranger)[1]
+    assert [mark in told for mark in (b"Erin", erin.hex().encode())] == [False, False]

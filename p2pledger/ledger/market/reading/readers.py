@@ -34,7 +34,7 @@ readers in ``QUERIES`` or ``TABLES``; a test enforces this.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property
@@ -191,6 +191,18 @@ class Reader:
         if table == Table.OWNERS and self._books.read(Table.PARTIES, key) is not None:
             return True
         return TABLES[table] is not Tells.NAMED and self.may_read_row(table, beside)
+
+    def require_proofs(self, proofs: Sequence[tuple[int, bytes, bytes]]) -> None:
+        """NotEntitled unless it may have all these proofs: (table, key, the key of the row that the proof shows)."""
+        if self.reads_all:
+            return
+        holders = self.holders_in((table, key) for table, key, _ in proofs)
+        for table, key, shown in proofs:
+            name, is_holders = Table(table).name, table in (Table.ACCOUNTS, Table.OWNERS) and key in holders
+            if not (is_holders or self.may_read_row(table, key)):
+                raise self.refusal(f"this row of table {name}")
+            if shown != key and not self.may_see_beside(table, key, shown):
+                raise self.refusal(f"the proof that this row is not in table {name}: it would show another")
 
     def require(self, what: str, accounts: Iterable[bytes], asset: bytes | None = None) -> None:
         """NotEntitled unless it may read what concerns one of these accounts. ``what``: ``the positions of``.
