@@ -28,6 +28,8 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.consensus import engine as consensus
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.reading.readers import is_closed
 from p2pledger.ledger.tables import Table
 from p2pledger.network.admission import Admission
 from p2pledger.network.block_exchange import Talk
@@ -138,6 +140,8 @@ INLINE_US: Final = 1_000
 """The server's ``inline_us``."""
 _TOLD_PER_MESSAGE: Final = 4_096
 """Most transactions of which a client is told in one message."""
+_READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS)
+"""The tables that close a network, and that hold the roles and keys of supervisors."""
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
 _FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, Submit, Query)
 """Messages that change nothing here, but perhaps in the node, which knows that itself."""
@@ -198,6 +202,8 @@ class Peer:
         self._admission = Admission(genesis, keypair.public_key, self.node.is_validator, lambda: self.final_version)
         self._reviewed: tuple[int, bytes, int] = (-1, b"", 0)
         """The final height, the root of table GOVERNANCE and the epoch, when the sessions were last looked at."""
+        self._reading_rights: tuple[int | bytes, ...] = ()
+        """The epoch and the roots of ``_READING_RIGHTS``, when the sessions of nodes were last looked at."""
         self._refused_questions = 0
         self.is_introduced: Callable[[bytes], bool] = lambda key: False
         """Whether the shell knows a key as that of a validator, while the state here is too old to know it."""
@@ -262,8 +268,8 @@ class Peer:
         if identity.role == OBSERVER and self.is_introduced(identity.node_key):
             return None
         refusal = self._admission.judge(identity)
-        if refusal is None and identity.role == OBSERVER:
-            # An observer gets every block, and keeps it.
+        if refusal is None and identity.role == OBSERVER and not self.node.is_validator(identity.node_key):
+            # An observer gets every block, and keeps it. Validators that the genesis does not name call as observers.
             reader = reader_of(self.node, identity.node_key, identity.name)
             if not reader.reads_all:
                 return "not_entitled", str(reader.refusal("all blocks"))
@@ -364,7 +370,7 @@ class Peer:
     # --- sessions -------------------------------------------------------------------------------------------------
 
     def _review_sessions(self) -> None:
-        """Ends the sessions of those whom a vote or a recovery has shut out."""
+        """Ends the sessions of those whom a vote, a recovery or the closing of the network has shut out."""
         if self._reviewed[0] == self.final_height:
             return
         for key in sorted(key for key in self._introduced if not self.is_introduced(key)):
@@ -372,12 +378,25 @@ class Peer:
             if key in self.nodes and (refusal := self.admit(self.nodes[key].identity)):
                 self._disconnect(self.nodes[key], *refusal)
         before, state = self._reviewed[1:], self.final_version
+        if not self.catching_up:
+            self._review_nodes(state)
         if not state.scan(Table.GOVERNANCE, limit=1) or self.catching_up:  # An old state does not know newer members.
             self._reviewed = self.final_height, *before
             return
         self._reviewed = self.final_height, state.table_root(Table.GOVERNANCE), self.node.validators.epoch
         if self._reviewed[1:] != before:
             for session in list(self._sessions.values()):
+                if refusal := self.admit(session.identity):
+                    self._disconnect(session, *refusal)
+
+    def _review_nodes(self, state: core.Version) -> None:
+        """In a closed network, end the sessions of nodes that may no longer have all blocks."""
+        if not state.count(Table.CLAIMS):  # The network is open.
+            return
+        before = self._reading_rights
+        self._reading_rights = self.node.validators.epoch, *map(state.table_root, _READING_RIGHTS)
+        if self._reading_rights != before and is_closed(Books(state)):
+            for session in list(self.nodes.values()):
                 if refusal := self.admit(session.identity):
                     self._disconnect(session, *refusal)
 

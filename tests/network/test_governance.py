@@ -6,6 +6,7 @@ import pytest
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.governance.rows import proposal_of
+from p2pledger.ledger.market.reading.readers import ENTITLED, READERS, is_closed
 from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity, SessionOpened
 from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.chain.genesis import Member
@@ -13,7 +14,7 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SetPolicy, SignedTransaction
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import CastVote
-from p2pledger.primitives.market.parties import RoleNumber
+from p2pledger.primitives.market.parties import IssueClaim, RoleNumber, TrustIssuer
 from p2pledger.primitives.names import account_named
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
@@ -147,3 +148,33 @@ def test_the_node_of_an_expelled_validator_is_disconnected_after_it_has_served_o
     assert not network.ended
     vote_on(network, NOTE, votes=2, height=first + 11)
     assert {(number, ended.session) for number, ended in network.ended} == {(0, 3), (1, 3), (2, 3)}
+
+
+def close(network):
+    """Both keepers close the network. CSDC must be a depository, to say whom to trust."""
+    keepers = [account_named(name) for name in ("CSDC", "BANK")]
+    trusts = [TrustIssuer(keepers[0], READERS, keeper, True) for keeper in keepers]
+    network.submit(0, network.transaction(*trusts, *(IssueClaim(each, each, READERS, ENTITLED) for each in keepers)))
+    network.run(900)
+    assert is_closed(Books(network.peers[0].final_version))
+
+
+def test_a_members_observer_is_disconnected_when_the_network_closes():
+    network = network_of()
+    vote_on(network, to.SetRoles(account_named("CSDC"), (RoleNumber.DEPOSITORY,)), to.AdmitReader("watcher", NEW_KEY))
+    network.step(0, SessionOpened(200, Identity(CLIENT_KEY.public_key, OBSERVER, "A")))
+    network.step(0, SessionOpened(201, Identity(NEW_KEY, OBSERVER, "watcher")))
+    close(network)
+    assert [(number, ended.session, ended.code) for number, ended in network.ended] == [(0, 200, "not_entitled")]
+
+
+def test_a_closed_network_keeps_a_late_validator_until_its_seat_has_ended():
+    """A node whose key is not in the genesis calls in the role of an observer."""
+    network, leaver = network_of(), Identity(NODE_KEYS[3].public_key, OBSERVER, "v3")
+    vote_on(network, to.SetRoles(account_named("CSDC"), (RoleNumber.DEPOSITORY,)))
+    close(network)
+    made = vote_on(network, to.UnseatValidator("v3"), run_ms=0)
+    while (row := proposal_of(Books(network.peers[0].final_version), made.id)) is None or not row.line.enacted_height:
+        network.run(1)
+    assert network.peers[0].node.validators.signer_of(leaver.node_key) is not None
+    assert network.peers[0].admit(leaver) is None
