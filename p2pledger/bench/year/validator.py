@@ -57,8 +57,8 @@ class Work:
     settled_in_bulk: int = 0
     """Trades."""
     settlement_height: int = 0
-    settlement_cost: int = 0
-    """Of the first block with the most scheduled work."""
+    most_settled: int = 0
+    """Of the first block that settled the most trades in bulk."""
 
 
 class Validator:
@@ -137,9 +137,10 @@ class Validator:
     def _executed(self, outcome: Outcome, took_s: float) -> None:
         work = self._work
         work.block_s.append(took_s)
-        work.settled_in_bulk += sum(each.count() for each in outcome.due.told if isinstance(each, MovedInBulk))
-        if outcome.due.cost > work.settlement_cost:
-            work.settlement_height, work.settlement_cost = self._node.final_height + 1, outcome.due.cost
+        settled = sum(each.count() for each in outcome.due.told if isinstance(each, MovedInBulk))
+        work.settled_in_bulk += settled
+        if settled > work.most_settled:
+            work.settlement_height, work.most_settled = self._node.final_height + 1, settled
         in_python = {outcome.receipt(index).id for index in outcome.told}
         refused = {receipt.id: receipt for receipt in outcome.receipts() if receipt.code}
         for data in self._submitted if in_python or refused else ():
