@@ -203,6 +203,8 @@ ELSEWHERE = {
     ("allocate", "not_permitted"), ("revoke_claim", "not_permitted"), ("set_holder_rules", "holder_limit"),
     # Whoever may drop it, and has not set it, is an operator or the depository of its register: test_permissions.py.
     ("drop_permission", "already_registered"),
+    # It needs a party with 256 accounts under a partial freeze: test_bounded_orders.py.
+    ("register_account", "order_stops"),
 }  # fmt: skip
 
 

@@ -232,6 +232,8 @@ class Walker:
 
 
 BEYOND = {
+    # It needs a party with 256 accounts under a partial freeze: test_bounded_orders.py.
+    ("register_account", "order_stops"),
     # What 20,000 holdings make expensive: test_holders.py.
     ("set_holder_rules", "holder_limit"),
 }

@@ -283,6 +283,7 @@ class Tells(Enum):
 QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
     {
         "status": Tells.PUBLIC,
+        "current": Tells.PUBLIC,
         "holdings": Tells.OWN,
         "holders": Tells.OWN,
         "assets": Tells.PUBLIC,
