@@ -8,7 +8,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is down or hangs; 'p2pledger doctor' shows a safety stop"
+          summary: "{{ $labels.instance }} is down or hangs; 'p2pledger doctor' says why"
       - alert: P2PLedgerSafetyStop
         expr: p2pledger_safety_stop == 1
         labels: {severity: critical}

@@ -126,6 +126,11 @@ def _failure(institution: Institution, failures: Sequence[P2PLedgerError]) -> P2
         if failure.code == "stranger":
             failure.hint = f"{institution.card.name} has to be voted in first (docs/operating/running-a-network.md)"
             return failure
+    for failure in failures:
+        if failure.code == "wrong_genesis" and failure.hint:  # It says which side has to accept a restart.
+            return failure
     why = " | ".join(f"{failure.where}: {failure.why or failure.what}" for failure in failures[:4])
-    hint = "Look at yours with: p2pledger node status" if institution.card.has_node else "Get a newer network file"
+    hint = "Look at yours with: p2pledger node status"
+    if not institution.card.has_node:
+        hint = "Try again. If the validators have changed, run 'p2pledger node join' with a newer network file"
     return CannotConnect("no node answers", where=str(institution.directory), why=why, hint=hint)

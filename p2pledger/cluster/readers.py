@@ -46,8 +46,8 @@ async def _truster(client: Client, keepers: Sequence[bytes]) -> bytes:
         if roles & set((await client.party(keeper)).roles):
             return keeper
     raise InvalidInput(
-        "nobody trusts this keeper to decide it yet",
-        why=f"that takes a party of one of the roles {', '.join(sorted(roles))}",
-        hint="Name a depository that keeps a register, too",
+        "this keeper is not yet authorised to vote for closing the network",
+        why=f"only these roles can authorise it: {', '.join(sorted(roles))}",
+        hint=f"One of them runs: p2pledger market trust-issuer --by ITSELF --topic {READERS} --issuer KEEPER --on on",
         code="not_trusted",
     )

@@ -34,6 +34,7 @@ from p2pledger.server.anchor import scanned
 from p2pledger.server.contacts import Contact
 
 MAX_PLAN_BYTES: Final = 48 * 2**20
+_MAX_NAMES: Final = 40
 _MAX_REPORTS: Final = 2_048
 _MAX_MEMBERS: Final = 1_000_000
 
@@ -117,7 +118,13 @@ class Plan:
     def require_approved(self, genesis: Genesis) -> None:
         """Raise PeerFault ``too_few_approvals`` unless enough of the members that the file names have signed."""
         seated = self.record.sets.get(self.restart.header.epoch, self.restart.validators)
-        require_approved(self.restart, genesis, self.record.members, seated)
+        try:
+            require_approved(self.restart, genesis, self.record.members, seated)
+        except PeerFault as error:
+            missing = sorted(self.record.members.keys() - set(self.restart.approving(self.record.members)))
+            error.why = f"not signed: {', '.join(missing[:_MAX_NAMES])}{', ...' * (len(missing) > _MAX_NAMES)}"
+            error.hint = "Collect more signatures, and accept the file that 'p2pledger restart assemble' writes"
+            raise
 
     def stall_risks(self) -> list[str]:
         """Return a sentence if the new validators have no quorum without the old keys whose vote logs are gone."""

@@ -121,7 +121,8 @@ def load_report(path: Path, genesis: Genesis) -> Report:
             raise PeerFault("a batch has a bad signature")
     except (OSError, ValueError, PeerFault) as error:
         why = getattr(error, "strerror", "") or str(error)
-        raise BadConfiguration("the report cannot be used", where=str(path), why=why, code="bad_report") from None
+        what, hint = "the report cannot be used", "Name the files that 'p2pledger restart report' wrote"
+        raise BadConfiguration(what, where=str(path), why=why, hint=hint, code="bad_report") from None
     return replace(report, batches=batches)
 
 
@@ -196,9 +197,24 @@ def check(plan: Plan, directory: Path, known_hash: bytes | None, institution: In
     return is_checked
 
 
+def own_seat_risks(plan: Plan, institution: Institution) -> list[str]:
+    """Return a sentence if the plan gives this institution's seat to another key than its node has."""
+    card = institution.card
+    return [
+        f"the restart seats {card.name} with the key {seat.key.hex()}, but its node has the key {card.node_key}; "
+        "send the proposer the present card.toml"
+        for seat in plan.restart.validators.members
+        if card.has_node and seat.name == card.name and seat.key.hex() != card.node_key
+    ]
+
+
 def _require_hash(plan: Plan, known_hash: bytes | None) -> None:
     if known_hash not in (None, plan.new_hash):
-        raise InvalidInput(f"this restart has the genesis hash {plan.new_hash.hex()}", code="wrong_genesis")
+        raise InvalidInput(
+            f"this restart has the genesis hash {plan.new_hash.hex()}, not the one that you gave",
+            hint="Do not copy it from here. Ask a survivor for the new hash, and check that you have the right file",
+            code="wrong_genesis",
+        )
 
 
 def sign(plan: Plan, directory: Path, keypairs: Sequence[Keypair], out: Path, *, is_second: bool) -> None:

@@ -79,6 +79,11 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
             hint="Unless it is still starting: p2pledger node run",
             code="not_running",
         ) from None
+    except P2PLedgerError as error:
+        if error.code == "handshake_timeout":
+            error.what, error.why = f"node {name} runs, and does not answer", error.what
+            error.hint = "Check whether its process is paused or overloaded, and restart it if it hangs"
+        raise
     return health, sorted(lines, key=lambda line: line.name)
 
 

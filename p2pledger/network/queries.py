@@ -415,7 +415,7 @@ def _certified(node: Node) -> tuple[core.Version, int, bytes]:
     else:  # That of a later block may be here before this node has executed it.
         finalisation = node.archive.finalisation(node.final_height) or b""
     if certified is None or not (finalisation or node.genesis.engine != "simplex"):
-        raise _NoAnswer("not_ready", "no certified state yet: there is one after the first block")
+        raise _NoAnswer("not_ready", "no certified state yet: this node has one after its next block")
     outcome, height = certified
     return outcome.version, height, finalisation
 

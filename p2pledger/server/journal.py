@@ -14,7 +14,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from p2pledger.primitives.text.parsers import parse_json
 
@@ -88,6 +88,19 @@ class Journal:
         # What a full disk did not take is lost here as well: the error that ended the node must get out.
         with suppress(OSError):
             self._handler.close()
+
+
+def logged_events(log: Path, event: str) -> list[tuple[float, dict[str, Any]]]:
+    """Return one event's lines in a log and its older parts, with their Unix times, oldest first."""
+    found, mark = [], b'"event": "%s"' % event.encode()
+    for path in log.parent.glob(f"{log.name}*"):
+        with suppress(OSError), path.open("rb") as file:
+            for line in file:
+                if mark in line:
+                    with suppress(ValueError, KeyError, TypeError, OverflowError):
+                        values = parse_json(line)
+                        found.append((datetime.fromisoformat(values["time"]).timestamp(), values))
+    return sorted(found, key=lambda line: line[0])
 
 
 def last_sentence(path: Path) -> str:

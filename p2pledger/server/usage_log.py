@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass, fields
-from datetime import datetime
 from pathlib import Path
 from typing import Final
 
@@ -13,10 +12,9 @@ import trio
 
 from p2pledger import core
 from p2pledger.ledger.state_size import memory_bytes
-from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.server.config import LOG_FILE, SNAPSHOTS_FOLDER
 from p2pledger.server.disk_usage import bytes_on_disk
-from p2pledger.server.journal import Journal
+from p2pledger.server.journal import Journal, logged_events
 from p2pledger.server.resources import memory
 
 _EVENT: Final = "usage"
@@ -53,12 +51,7 @@ async def log_usage(directory: Path, final_version: Callable[[], core.Version], 
 def read_usage(directory: Path) -> list[tuple[float, Usage]]:
     """Return the lines of all kept logs with their Unix times, oldest first. Unreadable ones are left out."""
     found = []
-    for path in directory.glob(f"{LOG_FILE}*"):
-        with suppress(OSError), path.open("rb") as file:
-            for line in file:
-                if b'"event": "%s"' % _EVENT.encode() in line:
-                    with suppress(ValueError, KeyError, TypeError, OverflowError):
-                        values = parse_json(line)
-                        usage = Usage(*(int(values[field.name]) for field in fields(Usage)))
-                        found.append((datetime.fromisoformat(values["time"]).timestamp(), usage))
-    return sorted(found, key=lambda line: line[0])
+    for time_s, values in logged_events(directory / LOG_FILE, _EVENT):
+        with suppress(ValueError, KeyError, TypeError, OverflowError):
+            found.append((time_s, Usage(*(int(values[field.name]) for field in fields(Usage)))))
+    return found

@@ -40,7 +40,12 @@ class Hold:
 
 
 def lowest_hold(directory: Path) -> Hold | None:
-    """Return the hold that is furthest behind in a node's directory. An unreadable one holds everything."""
+    """Return the hold that is furthest behind in a node's directory."""
+    return min(holds_in(directory), key=lambda hold: hold.height, default=None)
+
+
+def holds_in(directory: Path) -> list[Hold]:
+    """Return the holds in a node's directory. An unreadable one holds everything."""
     holds = []
     for path in sorted((directory / HOLDS_FOLDER).glob(f"*/{_HOLD_FILE}")):
         try:
@@ -50,7 +55,7 @@ def lowest_hold(directory: Path) -> Hold | None:
             continue
         except (OSError, InvalidInput, ValueError, TypeError, KeyError, OverflowError):
             holds.append(Hold("a hold that cannot be read", 0, path))
-    return min(holds, key=lambda hold: hold.height, default=None)
+    return holds
 
 
 def place_hold(folder: Path, holder: str, height: int) -> None:

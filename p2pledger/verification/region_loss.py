@@ -60,7 +60,8 @@ def region_check(directory: Path | None, manifest: Path | None) -> dict[str, Any
         for seat in validators.members
     ]
     # Under pow and pos one producer is enough.
-    return _judged(seats, 1 if genesis.engine in ("pow", "pos") else validators.quorum, source)
+    needed = 1 if genesis.engine in ("pow", "pos") else validators.quorum
+    return _judged(seats, needed, source, is_announced=manifest is None)
 
 
 def _topology(manifest: Path) -> Topology:
@@ -79,7 +80,7 @@ async def _in_force(directory: Path, genesis: Genesis) -> tuple[Validators, str]
     return sets[0][1], f"the validators at height {height:,}"
 
 
-def _judged(seats: list[_Seat], needed: int, source: str) -> dict[str, Any]:
+def _judged(seats: list[_Seat], needed: int, source: str, *, is_announced: bool = False) -> dict[str, Any]:
     total = sum(seat.weight for seat in seats)
     names = sorted({seat.region for seat in seats if seat.region})
     weights = {name: sum(seat.weight for seat in seats if seat.region == name) for name in names}
@@ -93,8 +94,11 @@ def _judged(seats: list[_Seat], needed: int, source: str) -> dict[str, Any]:
         advice.append("move validators to other regions, or add some there")
     else:
         found = "not all validators have a known region" if unplaced or not seats else "any one region may be lost"
-    if unplaced or not seats:
-        advice.append(f"place {', '.join(unplaced) or 'the validators'} in the regions of a manifest, for --network")
+    who = ", ".join(unplaced) or "the validators"
+    if unplaced and is_announced:
+        advice.append(f"{who} should set region in the node's config.json, and restart the node")
+    elif unplaced or not seats:
+        advice.append(f"place {who} in the regions of a manifest, for --network")
     return {
         "name": "regions",
         "ok": True,  # The machine is fit all the same, which is what the exit code tells.

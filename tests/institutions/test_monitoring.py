@@ -91,6 +91,9 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
                     os.kill(pid, signal.SIGCONT)
     assert (status.code, status.data.splitlines()[0]) == (1, "A is connecting: it hears too few validators; missing: B")
     assert (doctor.code, check_of(doctor.data, "health")["ok"]) == (1, False)
+    regions = check_of(doctor.data, "regions")
+    assert "by the validators at height" in regions["found"]
+    assert regions["advice"] == "A, B should set region in the node's config.json, and restart the node"
     samples = samples_of(metrics)
     assert (samples["p2pledger_healthy",], samples["p2pledger_validator_unheard", ("validator", "B")]) == (0, 1)
     for name, selector in re.findall(r"(p2pledger_\w+)(?:\{(.*?)\})?", RULES):

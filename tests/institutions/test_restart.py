@@ -146,7 +146,16 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
         assert market.nodes["Beta"].wait(PATIENCE_S) == 3
         assert "has left its chain for a restart" in market.said("Beta")
         assert "--genesis-hash" in market.tried("Client", "restart", "accept", "signed.restart").talk
-        assert "0 of 5 members" in market.tried("Beta", "restart", "accept", "draft.restart").talk
+        assert "has left its chain" in market.tried("Beta", "doctor").data
+        unsigned = market.tried("Beta", "restart", "accept", "draft.restart").talk
+        assert "0 of 5 members" in unsigned
+        assert "not signed: Alpha, Beta, Client, Delta, Gamma" in unsigned
+        cards = (f"--validator={card}" for card in ("Alpha.toml", "Gamma.toml", home / "Lost" / "card.toml"))
+        careless = "restart", "propose", "careless.restart", "Alpha.report", "Beta.report", *cards, "--accept-risk"
+        assert "the node of Beta, which would lose its seat" in market.tried("Alpha", *careless).talk
+        careless_hash = market.at("Delta", "restart", "show", "careless.restart")["genesis_hash"]
+        signing = "restart", "sign", "careless.restart", "--out", "careless", "--genesis-hash", careless_hash
+        assert "the restart seats Delta with the key" in market.tried("Delta", *signing).talk
         assert (
             genesis_hash in market.tried("Beta", "restart", "accept", "signed.restart", "--genesis-hash", "0" * 64).talk
         )
@@ -156,7 +165,9 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
         second = market.tried("Alpha", "restart", "sign", "lossy.restart", "--out", "second", "--accept-risk")
         assert "has signed another restart" in second.talk
 
+    unaware = shutil.copytree(home / "Client", home / "Unaware")
     genesis_hash = follow_the_page(market, refusals)
+    assert "restart accept" in market.tried(unaware.name, "holdings", "Alpha").talk
 
     final = [outcome for load in loads for outcome in load.final]
     with sync.connect(
@@ -204,7 +215,8 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
     assert "state_synced" in market.said("Delta")
     assert market.at("Gamma", "node", "invite", "invitation.json")["genesis_hash"] == genesis_hash
     market.init("Newcomer", "--kind", "reader")
-    market.at("Newcomer", "node", "join", "invitation.json", "--genesis-hash", genesis_hash)
+    joined = market.tried("Newcomer", "node", "join", "invitation.json", "--genesis-hash", genesis_hash)
+    assert (joined.code, "only this file says" in joined.talk) == (0, False)
 
     # Its disk is rolled back, which only its peers can tell.
     market.stop("Gamma")  # So the next block needs its votes.

@@ -50,7 +50,8 @@ def show(
     print(_told(found))
     wish = "wants it", lambda line: "closed" if line.wants_closed else "open"
     print(f"\n{listing(found.keepers, ('keeper', lambda line: line.name), wish)}")
-    what = f"everything: {found.all_because}" if found.all_because else "what concerns him"
+    own = "only its own data" if reader else "only your own data"
+    what = f"everything: {found.all_because}" if found.all_because else own
     say(f"{reader or 'you'} may read {what}")
 
 
@@ -65,9 +66,9 @@ def close(
     max_fee: MaxFeeOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Let each member read only what concerns him, once more than half of the keepers want it.
+    """Let each member read only its own data, once more than half of the keepers want it.
 
-    Keepers may decide together or one by one, each where his key is. Brokers then see their own accounts, custodians
+    Keepers may decide together or one by one, each with its own key. Brokers then see their own accounts, custodians
     those that they keep, depositories their registers, regulators, auditors and the nodes everything.
 
     \b
@@ -156,5 +157,5 @@ def _encoded(operation: Operation) -> bytes:
 
 def _told(found: Readers) -> str:
     wanting = sum(line.wants_closed for line in found.keepers)
-    state = "closed: each reads what concerns him" if found.is_closed else "open: everybody reads everything"
+    state = "closed: members read only their own data" if found.is_closed else "open: everybody reads everything"
     return f"{state} ({wanting} of {counted(len(found.keepers), 'keeper')} of registers want it closed)"

@@ -37,7 +37,7 @@ def holdings(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show what a member holds: free, and locked.
+    """Show what a member holds: free, and locked. Without --at it also shows its native money, if it has any.
 
     \b
     Examples: p2pledger holdings broker-1
@@ -52,12 +52,13 @@ def holdings(
     remote = Remote(directory)
     account = remote.consortium.account(member)
 
-    async def run() -> tuple[HoldingsAnswer, dict[bytes, int], dict[str, str]]:
+    async def run() -> tuple[HoldingsAnswer, dict[bytes, int], dict[str, str], dict[str, int]]:
         async with remote.connect(reader or remote.if_here(member), node) as client, asked_at(client, at) as asked:
             answer = await asked.holdings(account)
-            return answer, await decimals_of(client, [line.asset for line in answer.lines]), time_of(asked)
+            decimals = await decimals_of(client, [line.asset for line in answer.lines])
+            return answer, decimals, time_of(asked), {} if at else await _native_money(client, account)
 
-    answer, decimals, time = trio.run(run)
+    answer, decimals, time, native = trio.run(run)
     if as_json:
         emit(
             "p2pledger.holdings/1",
@@ -66,6 +67,7 @@ def holdings(
                 "account": account.hex(),
                 "height": answer.height,
                 **time,
+                **({"native_money": native} if native else {}),
                 "holdings": [
                     {
                         "asset": asset_text(line.asset),
@@ -88,6 +90,22 @@ def holdings(
     ]
     print(table(("asset", "free", "locked"), rows, right=("free", "locked")))
     say(f"{member} at height {answer.height}")
+    if native:
+        say(f"native money: {native['free']:,} at height {native['height']}")
+
+
+async def _native_money(client: Client, account: bytes) -> dict[str, int]:
+    """Return the certified balance and its height; nothing if there is none, or the reader may not see it."""
+    from p2pledger.api.client import RequestFailed
+    from p2pledger.ledger.tables import Native, Table
+
+    try:
+        row = await client.row(Table.NATIVE, account)
+    except RequestFailed as error:
+        if error.code == "not_ready" and client.seen_height:
+            say("native money is not shown: this node can certify it after its next block")
+        return {}
+    return {} if row.value is None else {"free": Native.decode(row.value).free, "height": row.height}
 
 
 @block_app.command()

@@ -27,10 +27,12 @@ def doctor(
     For a cluster, an institution or a manifest it also warns of each region whose loss would stop the network.
     For a network on an older rules version it lists the missing corrections, and says how to upgrade.
     It warns when memory or disk would run out within 30 days, and when finished records never leave the state.
+    It warns of a failed snapshot, a stopped export that holds back pruning, and an institution's stopped node.
     It fails for a safety stop, for damaged blocks, and for a running node that hangs, stalls or hears no quorum.
     """
     import os
 
+    from p2pledger.api.staleness import allow_stale
     from p2pledger.server.config import GENESIS_FILE
     from p2pledger.verification.headroom import headroom_checks
     from p2pledger.verification.machine import check_machine
@@ -43,12 +45,8 @@ def doctor(
         usual = Path(os.environ.get("P2PLEDGER_DIRECTORY") or DEFAULT_DIRECTORY)
         directory = Path() if Path(GENESIS_FILE).is_file() else usual
     checks += headroom_checks(directory) + node_checks(directory)
-    if rules := rules_check(directory):
-        checks.append(rules)
-    if retention := retention_check(directory):
-        checks.append(retention)
-    if regions := region_check(directory, network):
-        checks.append(regions)
+    with allow_stale():  # The state of a node without a quorum is still newer than the genesis.
+        checks += filter(None, (rules_check(directory), retention_check(directory), region_check(directory, network)))
     if as_json:
         emit("p2pledger.doctor/1", {"ok": all(check["ok"] for check in checks), "checks": checks})
     else:

@@ -130,8 +130,9 @@ def join(
     institution = Institution.load(directory)
     proposal = write_admission(institution, say=say)
     card = institution.card
+    named = [network.genesis.validator_set, *(restart.validators for restart in network.genesis.restarts)]
     for one in institution.contacts():
-        if network.genesis.validator_set.signer_of(one.key) is None:
+        if all(validators.signer_of(one.key) is None for validators in named):
             say(f"only this file says that {one.name!r} at {one.address} is a validator; the genesis does not name it")
     for founder in network.genesis.members:
         if founder.name == card.name and card.member_key not in [key.hex() for key, _ in founder.policy.keys]:

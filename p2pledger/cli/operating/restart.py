@@ -10,7 +10,7 @@ import typer
 from p2pledger.cli.operating.genesis import write_new
 from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
 from p2pledger.cli.output import command, emit, listing, say
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm
+from p2pledger.cli.shared.risks import confirm, warn
 
 if TYPE_CHECKING:
     from p2pledger.cluster.restart_plan import Plan
@@ -21,6 +21,9 @@ app = typer.Typer(help="Restart a network that has lost its quorum.", no_args_is
 _MAX_NAMES: Final = 40
 
 PlanArgument = Annotated[Path, typer.Argument(help="The restart file.")]
+AcceptRiskOption = Annotated[
+    bool, typer.Option("--accept-risk", help="Go on despite the risk that the command names, such as lost trades.")
+]
 HashOption = Annotated[
     str,
     typer.Option(
@@ -95,6 +98,10 @@ def propose(
     plan = restarting.make_plan(institution, [restarting.load_report(path, genesis) for path in reports], cards)
     risks = _risks(plan, genesis)
     confirm(risks + plan.stall_risks(), is_accepted=accept_risk)
+    seated = {seat.key for seat in plan.restart.validators.members}
+    old = {seat.key for each in plan.record.sets.values() for seat in each.members}
+    if dropped := sorted(each.name for each in plan.record.reports if each.key in old - seated):
+        warn(f"no card names the node of {', '.join(dropped)}, which would lose its seat")
     write_new(file, plan.encode())
     _show(plan, file, risks, as_json)
     say(f"next: send {file} to all members, and the genesis hash by another way; each runs 'p2pledger restart sign'")
@@ -137,7 +144,8 @@ def sign(
     plan, institution = restarting.load_plan(file), Institution.load(directory)
     _require_new(out := out or Path(f"{institution.card.name}.approval"))
     is_checked = restarting.check(plan, directory, _hash(genesis_hash, directory), institution)
-    confirm(risks := _risks(plan, restarting.restartable_genesis(directory)), is_accepted=accept_risk)
+    risks = _risks(plan, restarting.restartable_genesis(directory))
+    confirm(risks + restarting.own_seat_risks(plan, institution), is_accepted=accept_risk)
     keypairs = [KeyFile.load(path).keypair for path in keys or [institution.member_key_file]]
     restarting.sign(plan, directory, keypairs, out, is_second=replace)
     _show(plan, out, risks, as_json, state_checked=is_checked)

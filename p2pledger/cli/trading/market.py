@@ -252,7 +252,7 @@ async def _signing(
         if error.code == "no_key":
             error.where, error.hint = (
                 str(remote.directory / "keys"),
-                "Put its key file there, or leave it a draft to sign with --draft FILE",
+                "Write a draft for it to sign with --draft FILE. If the key is yours, put its file there",
             )
         elif error.code == "no_signers":
             error.hint += ", or name who signs with --sign"

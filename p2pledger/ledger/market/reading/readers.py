@@ -217,11 +217,11 @@ class Reader:
         """To be raised where it may not read this."""
         keepers = ", ".join(map(self._called, keepers_of(self._books)))
         sentence = (
-            f"{self.name or self.key.hex()[:16]} may not read {what}. In this network each reads what concerns him; "
-            f"owners can hand on proofs, and those who keep the registers ({keepers}) can open it to all"
+            f"{self.name or self.key.hex()[:16]} may not read {what}. In this closed network members read only their "
+            f"own data. An owner can pass on a proof, and the register keepers ({keepers}) can open the network"
         )
         if not any(map(self._signs_for, self._named())):
-            sentence += ". Regulators and auditors give their session the name of their party"
+            sentence += ". A regulator or auditor must connect under the name of its party"
         return NotEntitled(sentence)
 
     def _all_because(self, state: Readable) -> str:
