@@ -133,6 +133,7 @@ def test_a_late_depository_keeps_a_register_pays_fees_and_succeeds_a_keeper(mark
     carry(market, written(market, expel, 'do = "name_successor", member = "K", successor = "B"'))
     market.at("B", *define, "DE0001102580@OLD")
     market.at("B", "readers", "close")
+    assert 0 < market.at("B", "holdings", "B")["native_money"]["free"] <= 488 - 2
     assert market.at("A", "rulebook")["rules"]["network"]["reading"] == {"value": "closed"}
 
 
