@@ -60,8 +60,8 @@ class Institution:
         return [entry for entry in map(json.loads, lines) if entry["event"] == event]
 
     def holds(self, member: str) -> dict[str, int]:
-        """By the books of its own node, in smallest units."""
-        lines = self("holdings", member, node=self.name)["holdings"]
+        """By the books of its own node, even if it is cut off, in smallest units."""
+        lines = self("holdings --allow-stale", member, node=self.name)["holdings"]
         return {line["asset"]: line["free"] + line["locked"] for line in lines}
 
 

@@ -178,6 +178,7 @@ class Story:
         # The sessions with stockholm have ended by then, and have to be opened again.
         wait_until("Alpha says that the network stands", has_noticed, 2)
         assert self.alpha.holds("Charlie") == {BOND: 10}
+        assert self.alpha("holdings Charlie", check=False, node="Alpha")["code"] == "stale"
         assert closing.poll() is None
         self.network.heal()
         healed_s = time.monotonic()

@@ -232,6 +232,8 @@ class Walker:
 
 
 BEYOND = {
+    # Only an expelled keeper is refused: governance/test_latecomers.py.
+    ("revoke_claim", "expelled"),
     # It needs a party with 256 accounts under a partial freeze: test_bounded_orders.py.
     ("register_account", "order_stops"),
     # What 20,000 holdings make expensive: test_holders.py.
