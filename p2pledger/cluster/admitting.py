@@ -40,7 +40,7 @@ def write_admission(institution: Institution, *, is_new_key: bool = False, say: 
         if not card.roles:
             say(f"a vote admits no member without a role, so {card.name} asks for the role investor")
         changes.append({"do": "admit_member", "name": card.name, "key": card.member_key, "roles": roles})
-    if OpenRegister.rules_version <= genesis.rules:
+    if OpenRegister.exists_in(genesis.rules):
         changes += registers
     elif registers:  # Older rules would refuse the whole admission.
         path = _write(institution.directory / _REGISTERS_FILE, f"Registers for {card.name}", registers, say)

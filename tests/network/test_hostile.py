@@ -227,6 +227,7 @@ def test_submissions_without_content_are_bounded_as_well(network: SmallNetwork) 
 def test_an_answer_that_fits_no_frame_is_refused_and_not_sent(
     network: SmallNetwork, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    assert network.query(0, "supply").code == "", "the peers confirm the node while their answers still fit"
     monkeypatch.setattr(peer_module, "MAX_MESSAGE_BYTES", 100)
     answer = network.query(0, "supply")
     assert (answer.code, len(answer.result)) == ("too_large", 1)

@@ -21,7 +21,7 @@ class Rows:
         self._reported = reported
 
     def get(self, table: int, key: bytes) -> bytes | None:
-        return None
+        return dict(self._staked).get(key) if table == Table.STAKED else None
 
     def scan(
         self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000

@@ -116,6 +116,11 @@ class Change:
     def encode(self) -> bytes:
         return encode(growth_of(type(self)).shortened((self.code, *values_of(form_of(type(self)), self))))
 
+    @classmethod
+    def exists_in(cls, rules_version: int) -> bool:
+        """Return whether this rules version has the change, at least with its first schema."""
+        return cls.rules_version <= rules_version
+
     def needed_rules(self) -> int:
         """Return the first rules version that knows this change."""
         return max(self.rules_version, needed_rules_of(self))
