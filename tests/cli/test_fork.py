@@ -67,10 +67,11 @@ async def test_the_chosen_chain_goes_on_and_records_the_evidence(
     folder, _ = fork
     signers = p2pledger("fork", "compare", folder / "a" / NODE, folder / "b" / NODE, "--json").values["double_signers"]
     directory = shutil.copytree(folder / "a", tmp_path / "a")
-    # CSDC followed the other branch. It drops that chain and keeps its votes; nothing is final without it.
+    # CSDC drops its chain and keeps its votes; nothing is final without it. With the other copy's votes it would only
+    # observe, because CCDC knows votes that they lack.
     shutil.rmtree(directory / "nodes/CSDC")
     dropped = shutil.ignore_patterns("chain.db*", "snapshots", "index")
-    shutil.copytree(folder / "b/nodes/CSDC", directory / "nodes/CSDC", ignore=dropped)
+    shutil.copytree(folder / "a/nodes/CSDC", directory / "nodes/CSDC", ignore=dropped)
     monkeypatch.setattr(evidence, "PAGE", 1)
 
     def report() -> None:

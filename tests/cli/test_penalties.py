@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger import Cluster
+from p2pledger import Cluster, allow_stale
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.cli.commands import Command, Done
@@ -87,7 +87,8 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
             await cluster.kill(name)
         set_clocks(at(day + 1, 8, 30))
         await trio.sleep(2)  # The two that are left try to make a block.
-        assert [await final_ms(trade) for trade in locked] == [0, 0]
+        with allow_stale():
+            assert [await final_ms(trade) for trade in locked] == [0, 0]
         async with trio.open_nursery() as nursery:
             for name in cluster.nodes[2:]:
                 nursery.start_soon(cluster.restart, name)
