@@ -138,6 +138,16 @@ def test_a_wholly_unfunded_action_is_owed_in_full_also_beyond_64_bits() -> None:
     assert owed_by_issuer(world) == {ALICE: 1_000 * U64_MAX, BOB: 1_000 * U64_MAX}
 
 
+def test_an_omnibus_account_and_its_customer_are_owed_in_full_also_beyond_64_bits() -> None:
+    world = founded()
+    pool = omnibus(world)
+    world.do([Transfer(ALICE, pool, BOND, 500), Allocate(pool, b"", DAVE, BOND, 200)], "alice", "broker")
+    announced(world, per=1, amount=U64_MAX)
+    for day in (1, 31):
+        run_to(world, at(TODAY + day))
+    assert sorted(amount for _, creditor, amount in debts(world) if creditor == pool) == [200 * U64_MAX, 300 * U64_MAX]
+
+
 def test_the_customers_of_an_omnibus_account_get_their_part_and_the_rest_later() -> None:
     world = issuer_with(15_000)
     pool = omnibus(world)
