@@ -19,7 +19,8 @@ from p2pledger.ledger.market.features.corporate_actions.bonds import BondRow
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.ledger.market.features.governance.rows import NumberRow
 from p2pledger.ledger.market.features.instruments.mirrors import Statement
-from p2pledger.ledger.market.features.netting.cycles import cycle_id
+from p2pledger.ledger.market.features.netting.cycles import CycleRow, Entry
+from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.netting.novation import side_id
 from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.features.offers.rules import OfferRow
@@ -45,7 +46,7 @@ from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.repos import CloseOutRepos, Obtained
 from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market import lifetimes
-from tests.ledger.market.market_world import BOND, SHARE, account
+from tests.ledger.market.market_world import BOND, DAY_MS, SHARE, account
 from tests.ledger.market.walk.governance import VOTERS, carried
 
 if TYPE_CHECKING:
@@ -159,7 +160,10 @@ def leaks(stage: Stage) -> Counter[str]:
         is_recent = row.terms.record_day >= needed(books).limit_day
         if is_redeemed or is_recent or row.terms.asset in assets or needed(books).day < needed(books).limit_day:
             identifiers.add(key[1:33])
-    marks = [each[:16] for each in identifiers] + [cycle_id(row, row.cycle) for _, row in books.rows(MarketRow)]
+    # A market with failing trades closes cycles for ever, and an open cycle keeps the trades that it has entered.
+    cycles = [key[1:21] for key, row in books.rows(CycleRow) if not 0 < row.closed.time_ms < stage.now_ms - DAY_MS]
+    identifiers |= {key[29:61] for cycle in cycles for key, _ in books.rows(Entry, Entry.prefix(cycle))}
+    marks = [each[:16] for each in identifiers] + cycles
     for table in set(Table) - {Table.REPLAY, Table.DUE}:
         for key, value in rows(stage.version, table):
             kind = lifetimes.kind_of(table, key)
@@ -195,4 +199,6 @@ def _reads_old_values(books: Books) -> bool:
         any(not row.ended_ms for _, row in books.rows(ContractRow))
         or any(row.next_ms and row.terms.publishers for _, row in books.rows(BondRow))
         or any(row.status is PenaltyStatus.UNPRICED for _, row in books.rows(Penalty))
+        or any(row.is_open and row.legs_there < row.leg_count for _, row in books.rows(InstructionRow))
+        or any(not row.ended.height for _, row in books.rows(DefaultRow))
     )
