@@ -100,7 +100,12 @@ class Repos:
         references = {terms.id, *(row.pledged_under for row in repos)}
         for key, pledge in task.after.rows(Encumbrance):
             if key[48:] in references and key[16:48] == debtor:
-                missing -= floor(pledge.amount * price(key[:16]))
+                # The parts of a repo share a pledge, and the value of each is rounded down.
+                spot = key[:16], debtor, key[48:], False
+                parts = [
+                    row.units for row in repos if (row.asset, row.seller, row.pledged_under, row.passes_title) == spot
+                ]
+                missing -= sum(floor(units * price(key[:16])) for units in (*parts, pledge.amount - sum(parts)))
         wanted = (missing, (debtor,)) if missing > terms.threshold else (0, ())
         self.counts["margin calls of repos"] += bool(now.called)
         if (now.called, now.call.short) != wanted:
