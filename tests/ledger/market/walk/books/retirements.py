@@ -58,8 +58,11 @@ class Retirements:
     ) -> Iterator[str]:
         """Enter a block whose batches have one transaction each."""
         today = at.time_ms // DAY_MS
+        window, after = (parameters_in_force(each).duplicate_window_days for each in (before, outcome.version))
         for leaf in outcome.due.swept.retired:
-            self._note(leaf, today + parameters_in_force(before).duplicate_window_days)
+            self._note(leaf, today + window)
+        if 0 < after < window:  # A shorter window applies to the records that have retired, too.
+            self.retired = {key: (made, last_day + after - window) for key, (made, last_day) in self.retired.items()}
         succeeded = [each for at, listed in enumerate(transactions) if outcome.receipt(at).succeeded for each in listed]
         for operation in succeeded:
             if not isinstance(operation, _RECORDED | Propose | Decree):
