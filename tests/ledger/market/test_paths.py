@@ -148,7 +148,7 @@ CASES: dict[str, tuple[Callable[[World], None], set[str]]] = {
         doing(*closed(DAY + 1), ReopenDay(OPERATOR, "TARGET", DAY + 1), ReopenDay(SSE, NET, DAY + 1)),
         set(),
     ),
-    "a changed calendar": (doing(calendar(holidays=[DAY + 2], half_days=[HalfDay(DAY + 1, 720)])), set()),
+    "a changed calendar": (doing(calendar(holidays=[DAY + 2], half_days=[HalfDay(DAY + 1, 780)])), set()),
     "an expired order": (doing(replace(FREEZE, expires_ms=at(TODAY + 1))), set()),
     "a lifted order": (doing(FREEZE, release(FREEZE)), set()),
     "an executed order": (
