@@ -1,8 +1,8 @@
 """Limits on the rows that one order reads, and on the orders that stand over one subject (rules version 5).
 
-A holder can make any number of locks and encumbrances, but cannot block a regulator with them: a freeze reads none, and
-a seizure reads them in the sequence of its buckets and stops when it has its quantity. Only regulators add orders, and
-a release or an order that is executed at once adds none.
+A holder can make any number of locks and encumbrances. A freeze of everything reads none. A seizure reads them in the
+sequence of its buckets until it has its quantity, so it cannot reach encumbered units after the first ``MAX_READS``.
+Only regulators add orders, and a release or an order that is executed at once adds none.
 """
 
 from __future__ import annotations
