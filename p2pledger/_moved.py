@@ -376,6 +376,7 @@ _DISSOLVED: Final = frozenset({"p2pledger.ledger.market.dealings"})
 NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
     {
         "p2pledger.cli.governance.validators": {"validator_sets": "p2pledger.cluster.validator_sets:validator_sets"},
+        "p2pledger.cli.trading.market": {"object_of": "p2pledger.api.outcomes:object_of"},
         "p2pledger.cli.proofs.certificate": {"export_finality": "p2pledger.verification.finality:export_finality"},
         "p2pledger.cli.proofs.verify": {"doctor": "p2pledger.cli.operating.doctor:doctor"},
         "p2pledger.cli.shared.views": {

@@ -29,6 +29,7 @@ from p2pledger.api.client import Outcome
 from p2pledger.api.events import Event
 from p2pledger.api.market import Market
 from p2pledger.cluster import local
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["Cluster", "Ledger", "connect"]
@@ -121,6 +122,7 @@ class Ledger(_Awaited[api.Ledger]):
     recovery = _awaits(api.Ledger.recovery)
     record_proof = _awaits(api.Ledger.record_proof)
     holdings = _awaits(api.Ledger.holdings)
+    operation = _awaits(api.Ledger.operation)
     names = _awaits(api.Ledger.names)
 
     async def events(
@@ -164,6 +166,24 @@ class Cluster(_Awaited[local.Cluster]):
         """The names of the nodes."""
         return self._whole.nodes
 
+    @property
+    def genesis(self) -> Genesis:
+        """The genesis of the network."""
+        return self._whole.genesis
+
+    @property
+    def ahead_ms(self) -> int:
+        """How far the nodes' clocks are ahead of the machine's."""
+        return self._whole.ahead_ms
+
+    @property
+    def faults(self) -> tuple[str, ...]:
+        """The injected faults in force, one sentence each."""
+        return self._whole.faults
+
+    address = _calls(local.Cluster.address)
+    log_path = _calls(local.Cluster.log_path)
+    open_ledger = _awaits(local.Cluster.open_ledger)
     ps = _calls(local.Cluster.ps)
     kill = _awaits(local.Cluster.kill)
     stop = _awaits(local.Cluster.stop)

@@ -30,6 +30,7 @@ from p2pledger.api.client import Outcome
 from p2pledger.api.events import Event
 from p2pledger.api.market import Market
 from p2pledger.cluster import connecting, local
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["Blocking", "Cluster", "Ledger", "connect", "like", "started"]
@@ -144,6 +145,7 @@ class Ledger(Blocking[api.Ledger]):
     recovery = _waits(api.Ledger.recovery)
     record_proof = _waits(api.Ledger.record_proof)
     holdings = _waits(api.Ledger.holdings)
+    operation = _waits(api.Ledger.operation)
     names = _waits(api.Ledger.names)
 
     def events(
@@ -195,6 +197,24 @@ class Cluster(Blocking[local.Cluster]):
         """The names of the nodes."""
         return self.inner.nodes
 
+    @property
+    def genesis(self) -> Genesis:
+        """The genesis of the network."""
+        return self.inner.genesis
+
+    @property
+    def ahead_ms(self) -> int:
+        """How far the nodes' clocks are ahead of the machine's."""
+        return self.inner.ahead_ms
+
+    @property
+    def faults(self) -> tuple[str, ...]:
+        """The injected faults in force, one sentence each."""
+        return self.inner.faults
+
+    address = _calls(local.Cluster.address)
+    log_path = _calls(local.Cluster.log_path)
+    open_ledger = _waits(local.Cluster.open_ledger)
     ps = _calls(local.Cluster.ps)
     kill = _waits(local.Cluster.kill)
     stop = _waits(local.Cluster.stop)

@@ -27,7 +27,7 @@ from p2pledger.api.arguments import checked, readable, signers
 from p2pledger.api.connection import ConnectionLost, TimedOut
 from p2pledger.api.failover import PATIENCE_S
 from p2pledger.api.outbox import Kept, Outbox, digest_of
-from p2pledger.api.outcomes import Outcome
+from p2pledger.api.outcomes import Outcome, object_of
 from p2pledger.api.staleness import allow_stale, preparing
 from p2pledger.api.submissions import Submissions, groups_of
 from p2pledger.api.transaction_lookup import from_blocks, judged
@@ -114,8 +114,7 @@ class Deliveries(Submissions):
     @checked
     async def finish(self, *, timeout_s: float = 60.0) -> dict[bytes, Outcome]:
         """What became of everything that is unfinished, by id, once all of it is final."""
-        unfinished = self.unfinished
-        return await self._deliver([Kept(key, signed) for key, signed in unfinished.items()], timeout_s)
+        return await self._deliver([Kept.of(signed) for signed in self.unfinished.values()], timeout_s)
 
     async def go_back(self, height: int) -> None:
         await super().go_back(height)
@@ -237,7 +236,7 @@ class Deliveries(Submissions):
             signed = await trio.to_thread.run_sync(transaction.sign, keypairs, abandon_on_cancel=True)
         else:
             signed = transaction.sign(keypairs)
-        return Kept(transaction.id, signed, once, digest)
+        return Kept(transaction.id, signed, once, digest, objects=tuple(map(object_of, operations)))
 
     def has_signed(self, once: str) -> bool:
         """Whether something was signed under this name, and may have settled: to ask for it again signs nothing."""
@@ -251,9 +250,9 @@ class Deliveries(Submissions):
         A node that is busy is asked again, and where one is lost another is. An outcome of height 0 was refused by the
         node itself. NotFinalInTime leaves it open what becomes of them, and has their bytes.
         """
-        ids = [SignedTransaction.decode(data, limit_bytes=len(data)).id for data in transactions]
-        found = await self._deliver([Kept(key, data) for key, data in zip(ids, transactions, strict=True)], timeout_s)
-        return [found[identifier] for identifier in ids]
+        given = [Kept.of(data) for data in transactions]
+        found = await self._deliver(given, timeout_s)
+        return [found[kept.id] for kept in given]
 
     async def _deliver(
         self, given: Sequence[Kept], timeout_s: float, *, of_s: float | None = None
@@ -278,7 +277,7 @@ class Deliveries(Submissions):
                     except ConnectionLost:
                         await self.reconnect()
                     is_first = False
-                return found
+                return {kept.id: kept.completed(found[kept.id]) for kept in given}
         finally:
             await self._outbox.settle(found.values())
         late = NotFinalInTime(

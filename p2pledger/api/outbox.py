@@ -19,14 +19,14 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Iterable, Mapping
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, replace
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
 import trio
 
-from p2pledger.api.outcomes import Outcome
+from p2pledger.api.outcomes import Outcome, object_of
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
@@ -52,6 +52,20 @@ class Kept:
     name: str = ""
     digest: bytes = b""
     outcome: Outcome | None = None
+    objects: tuple[str, ...] = ()
+    """The identifiers that its operations create."""
+
+    @classmethod
+    def of(cls, signed: bytes, name: str = "") -> Kept:
+        """Decode a signed transaction. Only one with a name needs a digest."""
+        known = SignedTransaction.decode(signed, limit_bytes=len(signed))
+        operations = known.transaction.operations
+        digest = digest_of(operations) if name else b""
+        return cls(known.id, signed, name, digest, objects=tuple(map(object_of, operations)))
+
+    def completed(self, outcome: Outcome) -> Outcome:
+        """Add the created identifiers, which a node does not report, to a successful outcome."""
+        return replace(outcome, objects=self.objects) if outcome.ok else outcome
 
 
 class Outbox:
@@ -106,8 +120,7 @@ class Outbox:
             self._go_back(fields.integer("height"), fields.integer("valid_until"))
         elif kind == _KEPT:
             name, _, signed = fields.text("name"), fields.binary("digest"), fields.binary("signed")
-            known = SignedTransaction.decode(signed, limit_bytes=len(signed))
-            self._add(Kept(known.id, signed, name, digest_of(known.transaction.operations)))
+            self._add(Kept.of(signed, name))
         else:
             identifier, height, time_ms = fields.binary("id", 32), fields.integer("height"), fields.integer("time_ms")
             code, operation, rule = fields.integer("code"), fields.integer("operation"), fields.text("rule")
@@ -121,7 +134,7 @@ class Outbox:
     def _settle(self, outcome: Outcome) -> None:
         kept = self._kept.pop(outcome.id, None)
         if kept is not None:
-            kept.outcome, kept.signed = outcome, b""
+            kept.outcome, kept.signed = kept.completed(outcome), b""
 
     @property
     def transactions(self) -> Mapping[bytes, bytes]:
@@ -145,7 +158,7 @@ class Outbox:
         for outcome in known:
             self._settle(outcome)
         if self._kept or self._named:
-            await self._write([(_KNOWN, *astuple(outcome)) for outcome in known], durable=False)
+            await self._write([(_KNOWN, *astuple(outcome)[:7]) for outcome in known], durable=False)
         elif known and self._file >= 0:
             async with self._writing:
                 if not self._kept:

@@ -1,18 +1,22 @@
-"""What became of a transaction."""
+"""The outcome of a transaction."""
 
 from __future__ import annotations
 
+from dataclasses import field
+
 from p2pledger.primitives.chain.messages import Progress, ProgressStatus, Settled
+from p2pledger.primitives.chain.transactions import Open, Operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.names import account_opened
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
 from p2pledger.primitives.text.display import html_table
 
-__all__ = ["News", "Outcome", "Refused", "outcomes_of"]
+__all__ = ["News", "Outcome", "Refused", "object_of", "outcomes_of"]
 
 
 class Refused(P2PLedgerError):
-    """The ledger, or the node, has refused a transaction. ``code`` is the title of the reason; ``outcome`` has all."""
+    """The ledger or the node refused a transaction. ``code`` names the reason, and ``outcome`` has the details."""
 
     code = "refused"
 
@@ -31,11 +35,14 @@ class Refused(P2PLedgerError):
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of a transaction: final at this height and block time, with this code at this operation.
+    """The final result of a transaction: its block's height and time, its reason code, and the refused operation.
 
-    ``rule`` names what refused it, where a rule of the market did: a permission, an order, a calendar. Height 0: the
-    node itself has refused it. ``open_until``: a refusal for missing authority or a missing fee is not remembered by
-    the ledger, so the same bytes may still settle up to this height; 0: nothing will come of them any more.
+    ``rule`` names the permission, regulatory order or calendar that refused it. Height 0 means that the node refused
+    it. The ledger does not record a refusal for missing authority or a missing fee, so the same bytes may still settle
+    up to the height ``open_until``; 0 means that they cannot.
+
+    ``objects`` has, for each operation of a successful transaction, the hexadecimal identifier of the record that it
+    created, or "". ``Client.wait_settled`` and the streams know only transaction ids, and leave it empty.
     """
 
     id: bytes
@@ -45,15 +52,21 @@ class Outcome:
     operation: int
     rule: str = ""
     open_until: int = 0
+    objects: tuple[str, ...] = field(default=(), compare=False)
+
+    @property
+    def made(self) -> str:
+        """The identifier of the first account, instruction, repo or other record that was created, or ""."""
+        return next(filter(None, self.objects), "")
 
     @property
     def ok(self) -> bool:
-        """Whether it did what it says."""
+        """Whether the transaction succeeded."""
         return self.code == Reason.OK
 
     @property
     def reason(self) -> Reason | None:
-        """The code by name; None for one that only newer programs know."""
+        """The code as a ``Reason``, or None if this version does not know it."""
         try:
             return Reason(self.code)
         except ValueError:
@@ -61,10 +74,10 @@ class Outcome:
 
     def _repr_html_(self) -> str:
         rows = [("outcome", sentence_of(self.code)), ("rule", self.rule), ("height", f"{self.height:,}")]
-        return html_table([row for row in (*rows, ("transaction", self.id.hex())) if row[1]])
+        return html_table([row for row in (*rows, ("made", self.made), ("transaction", self.id.hex())) if row[1]])
 
     def check(self) -> Outcome:
-        """Itself, if all went well; else raises Refused."""
+        """Return this outcome if the transaction succeeded, else raise ``Refused``."""
         if not self.ok:
             raise Refused(self)
         return self
@@ -72,17 +85,25 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class News:
-    """What became of a transaction so far. ``status`` None: it is settled, once and for all.
+    """The progress of a transaction. ``status`` is None once it is final.
 
-    Until then the newest word counts: a block can be left for another one (docs/reference/protocol/queries.md).
+    Until then only the latest report counts, since a block can be replaced (docs/reference/protocol/queries.md).
     """
 
     status: ProgressStatus | None
     outcome: Outcome
 
 
+def object_of(operation: Operation) -> str:
+    """Return the hexadecimal identifier of the record that an operation creates, or "" if it creates none."""
+    if isinstance(operation, Open):
+        return account_opened(operation.opener, operation.salt, operation.policy.values()).hex()
+    made = getattr(operation, "id", b"")
+    return made.hex() if isinstance(made, bytes) else ""
+
+
 def outcomes_of(message: Settled | Progress) -> tuple[Outcome, ...]:
-    """What a node tells in columns, an item for each transaction."""
+    """Return one outcome for each transaction of a node's message."""
     rules = dict(message.rules)
     return tuple(
         Outcome(

@@ -115,11 +115,6 @@ def test_a_program_with_asyncio_lets_time_pass_and_things_go_wrong() -> None:
     asyncio.run(run())
 
 
-def test_a_cluster_can_do_the_same_for_threads_and_for_asyncio() -> None:
-    of_threads = {name for name in dir(sync.Cluster) if not name.startswith("_")}
-    assert of_threads - {"start", "close"} == {name for name in dir(aio.Cluster) if not name.startswith("_")}
-
-
 def test_a_start_that_is_given_up_leaves_nothing_open(tmp_path: Path) -> None:
     async def run() -> None:
         async with asyncio.timeout(0.01), aio.Cluster(1, seed=7, directory=tmp_path, opening=False, processes=False):

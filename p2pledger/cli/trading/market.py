@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 from typer.core import TyperGroup
 
+from p2pledger._moved import moved_names
 from p2pledger.api.references import INSTRUCTION, instruction_meant
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, say
@@ -34,7 +35,10 @@ if TYPE_CHECKING:
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["app", "known_names", "object_of", "send_operation"]
+__all__ = ["app", "known_names", "send_operation"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 _FIELD: Final = "field_"
 """Beginning of the name of a parameter that is a field, so that none clashes with an option of every command."""
@@ -164,6 +168,7 @@ def send_operation(
 
     import trio
 
+    from p2pledger.api.outcomes import object_of
     from p2pledger.api.zones import with_offsets
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.notation.operations import operation_of
@@ -221,17 +226,6 @@ async def _break_after(client: Client, operation: Operation, ending: Ending) -> 
         return ""
     lines = (await client.breaks(operation.asset)).statement.lines
     return f"the totals do not agree:\n{break_table(lines)}" if lines else ""
-
-
-def object_of(operation: Operation) -> str:
-    """The identifier of what an operation makes, in hexadecimal; empty where it makes nothing that has one."""
-    from p2pledger.primitives.chain.transactions import Open
-    from p2pledger.primitives.names import account_opened
-
-    if isinstance(operation, Open):
-        return account_opened(operation.opener, operation.salt, operation.policy.values()).hex()
-    made = getattr(operation, "id", b"")
-    return made.hex() if isinstance(made, bytes) else ""
 
 
 async def _signing(
