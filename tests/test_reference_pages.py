@@ -22,12 +22,15 @@ import typer
 
 import p2pledger
 from p2pledger.cli.app import app
+from p2pledger.cli.layout import entries_below, former_spellings
 from p2pledger.cli.output import ExitCode
+from p2pledger.cli.tree import Group
 from p2pledger.cluster import directory, institution
 from p2pledger.ledger.market.features.settlement.reasons import MEANINGS as MEANINGS_OF_CODES
 from p2pledger.ledger.market.reading import readers
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.notation.operations import NAMES
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from p2pledger.server import config, health
 from tests.golden import check_golden
@@ -40,13 +43,17 @@ DOCS = Path(__file__).resolve().parent.parent / "docs"
 PUBLIC_MODULES: tuple[str, ...] = ("p2pledger.bench.tune", "p2pledger.data.follow")
 """The public modules added after e67925b. To publish one, give it ``__all__`` and list it here; that is permanent."""
 
+OPERATION_COMMANDS = {path: entry for path, entry in entries_below() if entry.operation}
+
 COMMANDS = """\
 # Commands
 
 *Generated from the commands' help by `pytest tests/test_reference_pages.py --rewrite`. Do not edit it.*
 
 Data go to stdout and messages to stderr. `--json` prints one object, whose `schema` field names its format.
-`NO_COLOR` and pipes are respected. `--help` shows the same text as this page.
+`NO_COLOR` and pipes are respected. `--help` shows the same text as this page. A command that links to
+[Operations](operations.md) takes the fields of its operation as options. `--allow-stale` may follow any command.
+`p2pledger --install-completion` sets up completion for your shell; `--show-completion` prints the script.
 
 | exit code | meaning |
 |---|---|
@@ -267,16 +274,28 @@ def paragraphs(text: str) -> str:
 
 
 def commands_of(command: Any, context: Any, path: str) -> Iterator[tuple[str, Any, Any]]:
-    """Every command below this one, with its whole name. The operations of `market` have a page of their own."""
-    if not hasattr(command, "list_commands") or path == "p2pledger market":
+    """Every visible command below this one, with its whole name. Generated ones are on the page of operations."""
+    if not hasattr(command, "list_commands"):
         yield path, command, context
         return
     if command.invoke_without_command and path != "p2pledger":
         yield path, command, context
-    for name in command.list_commands(context):
-        below = command.get_command(context, name)
-        inner = type(context)(below, info_name=name, parent=context)
-        yield from commands_of(below, inner, f"{path} {name}")
+    for name in command.visible() if isinstance(command, Group) else command.list_commands(context):
+        if f"{path} {name}".removeprefix("p2pledger ") not in OPERATION_COMMANDS:
+            below = command.get_command(context, name)
+            inner = type(context)(below, info_name=name, parent=context)
+            yield from commands_of(below, inner, f"{path} {name}")
+
+
+def former_part() -> Iterator[str]:
+    yield from ("## Former spellings", "")
+    yield "These spellings keep working, with the same options, output and exit codes. The help does not list them."
+    yield from ("", "| group | former spelling → command in the group |", "|---|---|")
+    groups: dict[str, list[str]] = {}
+    for former, present in former_spellings().items():
+        group, _, rest = present.partition(" ")
+        groups.setdefault(group, []).append(f"`{former}` → `{rest}`")
+    yield from (f"| `{group}` | {', '.join(moves)} |" for group, moves in groups.items())
 
 
 def command_part(path: str, command: Any, context: Any) -> Iterator[str]:
@@ -304,14 +323,20 @@ def commands_page() -> str:
     codes = {name: value for name, value in vars(ExitCode).items() if name.isupper()}
     lines = [COMMANDS + "\n".join(f"| {code} | {MEANINGS[name]} |" for name, code in codes.items()), ""]
     lines += ["| command | |", "|---|---|"]
+    rows = {}
     for path, command, _ in found:
         name = path.removeprefix("p2pledger ")
         first = re.split(r"(?<=[.!])\s", " ".join((command.help or "").split()), maxsplit=1)[0]
-        lines.append(f"| [{name}](#{name.replace(' ', '-')}) | {cell(first)} |")
+        rows[name] = f"| [{name}](#{name.replace(' ', '-')}) | {cell(first)} |"
+    for name, entry in OPERATION_COMMANDS.items():
+        anchor = f"{NAMES[entry.operation].code}-{entry.operation}"
+        rows[name] = f"| [{name}](operations.md#{anchor}) | {entry.summary} |"
+    tops = root.visible()
+    lines += [rows[name] for name in sorted(rows, key=lambda name: (tops.index(name.split()[0]), name.split()[:-1]))]
     lines.append("")
     for path, command, inner in found:
         lines += command_part(path, command, inner)
-    return "\n".join(lines).rstrip() + "\n"
+    return "\n".join([*lines, *former_part()]) + "\n"
 
 
 def first_paragraph(thing: object) -> str:

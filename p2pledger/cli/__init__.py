@@ -38,7 +38,7 @@ def main() -> None:
         from p2pledger.cli.output import show_all_letters
         from p2pledger.cli.tree import build_app
 
-        app = build_app(sys.argv[1:])
+        app = build_app()
         show_all_letters(sys.stdout)
         if is_heard:
             signal.signal(signal.SIGINT, signal.default_int_handler)

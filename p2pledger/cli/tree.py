@@ -1,175 +1,145 @@
-"""The table of all commands. A run imports only the modules of the command that it names.
+"""Builds the commands of ``layout.py`` on demand: a run imports only the modules of the command that it names.
 
-``--help`` imports them all, so a command module must stay cheap to import: heavy imports go inside its functions.
+The help of a group imports all its commands, so heavy imports go inside their functions.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from functools import cache
 from importlib import import_module
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any
 
 import typer
+from typer.core import TyperGroup
 
 from p2pledger import __version__
 from p2pledger.cli import marks
+from p2pledger.cli.layout import ROOT, SECTIONS, Entry, entries_below
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit
-from p2pledger.cli.usage import Commands, Heading
+from p2pledger.cli.usage import Commands, narrowed
 
 
-class _Entry(NamedTuple):
-    name: str
-    target: str
-    """``module:attribute`` below ``p2pledger.cli``: a function for a command, a Typer for a group."""
-    short_help: str | None = None
+class Group(TyperGroup):
+    """A group of the table: the commands of its Typer, its further members, and former spellings, which are hidden."""
+
+    entry = ROOT
+
+    def members(self) -> dict[str, Entry]:
+        return {entry.name: entry for entry in self.entry.members or ()}
+
+    def former(self) -> dict[str, tuple[str, Entry]]:
+        """Return the present spelling and the entry for each hidden name of this group."""
+        here = "" if self.entry is ROOT else self.entry.name
+        spellings = ((entry.was.rpartition(" "), path, entry) for path, entry in entries_below() if entry.was)
+        return {name: (path, entry) for (group, _, name), path, entry in spellings if group == here}
+
+    def visible(self) -> list[str]:
+        own = _built(_load(self.entry.target)).commands if self.entry.target else {}
+        return [*(name for name, found in own.items() if not found.hidden), *self.members()]
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        return list(dict.fromkeys([*self.visible(), *self.former()]))
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        if cmd_name not in self.commands and (found := self._build(cmd_name)):
+            self.commands[cmd_name] = found
+        return self.commands.get(cmd_name)
+
+    def _build(self, name: str) -> Any:
+        if entry := self.members().get(name):
+            return _command_of(entry)
+        if former := self.former().get(name.replace("_", "-")):
+            found = _command_of(former[1])
+            found.name, found.hidden = name, True
+            return found
+        return _built(narrowed(_load(self.entry.target), [name])).commands.get(name) if self.entry.target else None
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        name = args[0]
+        if not (ctx.resilient_parsing or name.startswith("-") or self.get_command(ctx, name)):
+            near = " or ".join(map(repr, self._nearest(name)))
+            ctx.fail(f"No such command {name!r}." + (f" Did you mean {near}?" if near else ""))
+        return super().resolve_command(ctx, args)
+
+    def _nearest(self, typo: str) -> list[str]:
+        """Return the visible spellings whose name, or former name, is closest to a mistyped one."""
+        from difflib import get_close_matches
+
+        here = next((f"{path} " for path, entry in entries_below() if entry is self.entry), "")
+        spellings: dict[str, list[str]] = {}
+        for path, entry in entries_below(self.entry):
+            spellings.setdefault(entry.name, []).append(f"p2pledger {here}{path}")
+        spellings |= {name: [f"p2pledger {path}"] for name, (path, _) in self.former().items()}
+        spellings |= {name: [name] for name in self.visible()}
+        return [each for name in get_close_matches(typo, spellings, n=1) for each in spellings[name]][:4]
+
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        names = self.visible()
+        room = formatter.width - 4 - max(map(len, names))
+        summaries = {name: entry.summary for name, entry in self.members().items()}
+        rows = [(name, summaries.get(name) or self.get_command(ctx, name).get_short_help_str(room)) for name in names]
+        with formatter.section("Commands"):
+            formatter.write_dl(rows)
 
 
-_COMMANDS: Final = {
-    Heading.START: (
-        _Entry("demo", "operating.demo:demo", "Trade on a cluster of its own, and judge it."),
-        _Entry("cluster", "operating.cluster:app"),
-        _Entry("node", "operating.node:app"),
-        _Entry("genesis", "operating.genesis:app"),
-        _Entry("restart", "operating.restart:app"),
-        _Entry("doctor", "operating.doctor:doctor"),
-        _Entry("web", "operating.web:app"),
-        _Entry("version", "tree:version"),
-    ),
-    Heading.TRADE: (
-        _Entry("tx", "trading.transactions:app"),
-        _Entry("draft", "trading.drafts:app"),
-        _Entry("credit", "trading.credit:app"),
-        _Entry("instruction", "trading.instructions:instruction_app"),
-        _Entry("tasks", "trading.tasks:tasks", "Show what waits for a party, and until when."),
-        _Entry("parked", "operating.parked:parked", "List scheduled tasks that are parked after a fault."),
-        _Entry("obligations", "trading.obligations:obligations", "List the open debts of a party, and to it."),
-        _Entry("penalties", "trading.penalties:app"),
-        _Entry("netting", "trading.netting:app"),
-        _Entry("market", "trading.market:app"),
-        _Entry("message", "trading.messages:app"),
-        _Entry("repo", "trading.repo:app"),
-        _Entry("contract", "trading.contract_files:app"),
-    ),
-    Heading.HOLD: (
-        _Entry("holdings", "holdings.inspect:holdings"),
-        _Entry("positions", "holdings.positions:positions", "Show what a party holds, and for what."),
-        _Entry("holders", "holdings.positions:holders", "List who holds an asset."),
-        _Entry("statement", "holdings.statement:statement", "Print a statement of account."),
-        _Entry("investor", "holdings.positions:investor", "Show one investor over all registers."),
-        _Entry("look-through", "holdings.positions:look_through", "Show who stands behind an omnibus holding."),
-        _Entry("actions", "holdings.income:actions", "List what an asset pays to its holders."),
-        _Entry("income", "holdings.income:income", "Show what a party is due."),
-        _Entry("portfolio", "trading.agreements:portfolio", "Add up what a party's contracts pay."),
-        _Entry("follow", "holdings.follow:follow", "Print what happens to an account, as it happens."),
-        _Entry("export", "holdings.data:export", "Write tables as Parquet, CSV or JSON Lines."),
-        _Entry("sql", "holdings.data:sql", "Query the ledger in SQL."),
-        _Entry("money", "holdings.money:money_app"),
-    ),
-    Heading.OVERSEE: (
-        _Entry("permissions", "oversight.permissions:permissions_app"),
-        _Entry("orders", "oversight.orders:orders_app"),
-        _Entry("breaks", "trading.tasks:breaks", "List mirrors that do not agree with their registers."),
-        _Entry("venue", "oversight.venue:venue_app"),
-        _Entry("audit", "oversight.auditing:app"),
-        _Entry("report", "oversight.reports:app"),
-    ),
-    Heading.PROVE: (
-        _Entry("block", "holdings.inspect:block_app"),
-        _Entry("verify", "proofs.verify:verify", "Check stored data offline, from the genesis on."),
-        _Entry("light", "proofs.light:app"),
-        _Entry("proof", "proofs.proof:app"),
-        _Entry("certificate", "proofs.certificate:certificate", "Write a file that proves a block final."),
-        _Entry("fork", "proofs.fork:app"),
-    ),
-    Heading.GOVERN: (
-        _Entry("storage", "operating.storage:app"),
-        _Entry("keys", "operating.keys:app"),
-        _Entry("proposal", "governance.proposals:app"),
-        _Entry("rulebook", "governance.rulebook:rulebook"),
-        _Entry("recovery", "governance.recovery:app"),
-        _Entry("validators", "governance.validators:app"),
-        _Entry("rules", "governance.rules:app"),
-        _Entry("readers", "governance.readers:app"),
-        _Entry("capacity", "governance.capacity:capacity", "Show what a block may hold, and why."),
-        _Entry("stake", "governance.stake:app"),
-        _Entry("delegate", "governance.stake:delegate"),
-        _Entry("undelegate", "governance.stake:undelegate", "Take a vote for a delegate back (dpos)."),
-        _Entry("delegates", "governance.stake:delegates_app"),
-    ),
-    Heading.MEASURE: (
-        _Entry("bench", "measurement.bench:app"),
-        _Entry("tune", "measurement.tune:tune", "Find the parameters with the lowest latency."),
-        _Entry("sim", "measurement.sim:app"),
-    ),
-}
+class Root(Commands, Group):
+    """The top level, whose help fits one screen."""
 
-_SUBCOMMANDS: Final = {
-    "operating.cluster:app": (
-        _Entry("snapshot", "operating.snapshots:snapshot"),
-        _Entry("restore", "operating.snapshots:restore"),
-        _Entry("fault", "operating.faults:app"),
-        _Entry("index", "holdings.follow:index"),
-    ),
-    "oversight.auditing:app": (
-        _Entry("rules", "oversight.audit_rules:rules"),
-        _Entry("check", "oversight.audit_rules:check"),
-        _Entry("exceptions", "oversight.audit_rules:exceptions"),
-        _Entry("acknowledge", "oversight.audit_rules:acknowledge"),
-        _Entry("trail", "oversight.trail:trail", "Show who did what, by which authority."),
-        _Entry("verify", "oversight.trail:verify", "Check the proof of a trail offline."),
-    ),
-    "trading.contract_files:app": (
-        _Entry("agree", "trading.agreements:agree"),
-        _Entry("service", "trading.agreements:service"),
-        _Entry("list", "trading.agreements:listed"),
-        _Entry("status", "trading.agreements:status"),
-    ),
-}
-"""Commands that are defined outside the module of their group."""
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        self.format_usage(ctx, formatter)
+        formatter.write_text(self.help)
+        widest = max(map(len, self.visible()))
+        for heading, entries in SECTIONS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(entry.name.ljust(widest), entry.summary) for entry in entries])
+        formatter.write_paragraph()
+        formatter.write_text("Options: --version, --install-completion, --allow-stale (accept old state).")
+        formatter.write_text("Every command takes --help. Exit codes: docs/reference/commands.md.")
 
 
-def build_app(arguments: Sequence[str] = ()) -> typer.Typer:
-    """Returns an app with only the command or group that ``arguments`` begin with, or with all if they name none."""
+def build_app() -> typer.Typer:
+    """Return the app. Its commands are built when they are looked up."""
     app = typer.Typer(
         name="p2pledger",
-        cls=Commands,
+        cls=Root,
         help="A peer-to-peer ledger for securities markets.",
-        epilog=(
-            "Exit codes: 0 done, 1 a check failed, 2 wrong usage, 3 bad configuration, 4 cannot connect, 5 timed out, "
-            "6 no node is current, 70 internal error, 130 interrupted. Data go to stdout, talk to stderr; --json gives "
-            "one object."
-        ),
         no_args_is_help=True,
         rich_markup_mode=None,
         pretty_exceptions_enable=False,
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     app.callback()(root)
-    first = "version" if list(arguments) == ["--version"] else "".join(arguments[:1])
-    entries = [(heading, entry) for heading, section in _COMMANDS.items() for entry in section]
-    for heading, entry in [each for each in entries if each[1].name == first] or entries:
-        _add(app, entry, rich_help_panel=heading)
     return app
 
 
-def _add(app: typer.Typer, entry: _Entry, **options: Any) -> None:
-    target = _load(entry.target)
-    if isinstance(target, typer.Typer):
-        app.add_typer(target, name=entry.name, **options)
+def _command_of(entry: Entry) -> Any:
+    if entry.operation:
+        from p2pledger.cli.trading.market import operation_command
+
+        found = operation_command(entry.operation)
+    elif entry.members is not None:
+        found = Group(help=entry.summary, no_args_is_help=True, rich_markup_mode=None)
+        found.entry = entry
+    elif isinstance(target := _load(entry.target), typer.Typer):
+        found = _built(target)
     else:
-        app.command(entry.name, short_help=entry.short_help, **options)(target)
-
-
-@cache
-def _load(target: str) -> Any:
-    """Cached, so that a group gets its subcommands only once."""
-    module, _, attribute = target.partition(":")
-    found = getattr(import_module(f"p2pledger.cli.{module}"), attribute)
-    for entry in _SUBCOMMANDS.get(target, ()):
-        _add(found, entry)
+        single = typer.Typer()
+        single.command(entry.name)(target)
+        found = _built(single).commands[entry.name]
+    found.name, found.short_help = entry.name, entry.summary or None
     return found
+
+
+def _built(app: typer.Typer) -> Any:
+    """Return the group that a Typer describes, with plain help."""
+    parent = typer.Typer(add_completion=False, rich_markup_mode=None)
+    parent.add_typer(app, name="group")
+    return typer.main.get_group(parent).commands["group"]
+
+
+def _load(target: str) -> Any:
+    module, _, attribute = target.partition(":")
+    return getattr(import_module(f"p2pledger.cli.{module}"), attribute)
 
 
 def _show_version(wanted: bool) -> None:
@@ -181,7 +151,7 @@ def _show_version(wanted: bool) -> None:
 def root(
     context: typer.Context,
     version: Annotated[
-        bool, typer.Option("--version", help="Show the version and leave.", callback=_show_version, is_eager=True)
+        bool, typer.Option("--version", help="Show the version and exit.", callback=_show_version, is_eager=True)
     ] = False,
     allow_stale: Annotated[
         bool,
@@ -198,7 +168,7 @@ def root(
 
 @command
 def version(as_json: JsonOption = False) -> None:
-    """Show the version, which core runs, and on which Python."""
+    """Show the versions of the package, its core and Python."""
     import platform
 
     from p2pledger import core

@@ -1,4 +1,4 @@
-"""What is done when a command line makes no sense: words for people, and with --json one object for programs."""
+"""Parsing of command lines, and usage errors: as text, or with --json as one object."""
 
 from __future__ import annotations
 
@@ -22,21 +22,19 @@ _UsageError: Final[type[Exception]] = typer.BadParameter.__mro__[1]
 
 
 class Heading(StrEnum):
-    """What people want to do: the sections of ``p2pledger --help``, in their order. A command names its own as
-    ``rich_help_panel``."""
+    """Titles for the sections of ``p2pledger --help``."""
 
     START = "Start here"
     TRADE = "Trade and settle"
-    HOLD = "See who holds what"
+    HOLD = "Parties and assets"
     OVERSEE = "Oversee the market"
-    PROVE = "Check and prove"
-    GOVERN = "Govern the network"
+    PROVE = "Report and verify"
+    GOVERN = "Operate"
     MEASURE = "Measure and simulate"
 
 
 class Commands(TyperGroup):
-    """The root of all commands. Its help has a section for each thing that people want to do; a usage error with --json
-    gives one object on stdout, too."""
+    """The root of all commands. It takes --allow-stale anywhere, and with --json prints a usage error as JSON."""
 
     def main(self, args: Any = None, *more: Any, **options: Any) -> Any:
         given = sys.argv[1:] if args is None else list(args)
@@ -54,20 +52,6 @@ class Commands(TyperGroup):
         except typer.Abort:
             raise SystemExit(ExitCode.INTERRUPTED) from None
         raise SystemExit(ended if isinstance(ended, int) else ExitCode.OK)
-
-    def format_commands(self, ctx: Any, formatter: Any) -> None:
-        """The commands below their headings, in plain text."""
-        commands: dict[str, Any] = {name: self.get_command(ctx, name) for name in self.list_commands(ctx)}
-        widest = max(map(len, commands))
-        for heading in Heading:
-            # All names have one width, so that the sections stand below each other like one table.
-            rows = [
-                (name.ljust(widest), found.get_short_help_str(formatter.width - 6 - widest))
-                for name, found in commands.items()
-                if found.rich_help_panel == heading
-            ]
-            with formatter.section(heading):
-                formatter.write_dl(rows)
 
 
 def narrowed(app: typer.Typer, arguments: Sequence[str]) -> typer.Typer:

@@ -1,7 +1,6 @@
 """What every command keeps to: data on stdout, talk on stderr, exit codes, no traceback, no colours in a pipe."""
 
 import json
-import re
 import stat
 import subprocess
 import sys
@@ -247,18 +246,3 @@ def test_tables_are_aligned() -> None:
     assert table(("a", "count"), [("x", 1), ("long", 100)], right=("count",)) == (
         "a     count\nx         1\nlong    100"
     )
-
-
-def test_the_help_lists_each_command_once_below_what_it_is_for() -> None:
-    from typer.main import get_command
-    from typer.testing import CliRunner
-
-    from p2pledger.cli.app import app
-    from p2pledger.cli.usage import Heading
-
-    told = CliRunner().invoke(app, ["--help"], terminal_width=80).output
-    places = [told.index(f"\n{heading}:\n") for heading in Heading]
-    assert places == sorted(places)
-    listed = re.findall(r"^  ([a-z][a-z-]*)  +\S", told[places[0] :], re.MULTILINE)
-    assert sorted(listed) == sorted(get_command(app).commands)  # type: ignore[attr-defined]
-    assert "..." not in told[places[0] :]  # each says what it does in the room that a terminal has

@@ -17,43 +17,44 @@ from p2pledger.sync import Cluster, Ledger
 from tests.cli.commands import Command, Done
 from tests.cluster.test_contracts import loan
 from tests.cluster.waiting import wait_at_rest
+from tests.test_reference_pages import commands_of
 
 pytestmark = pytest.mark.slow
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 ASKED = {
     "holdings": ("broker-1",),
-    "positions": ("broker-1",),
-    "holders": (BOND,),
-    "investor": ("broker-1", "--as", "CCDC"),
-    "look-through": ("broker-1", BOND, "--as", "CSDC"),
-    "actions": (BOND,),
-    "income": ("broker-1",),
-    "obligations": ("broker-1",),
-    "tasks": ("broker-2",),
-    "breaks": (),
-    "fork evidence": (),
-    "capacity": (),
-    "portfolio": ("broker-1",),
+    "account positions": ("broker-1",),
+    "asset holders": (BOND,),
+    "party investor": ("broker-1", "--as", "CCDC"),
+    "account look-through": ("broker-1", BOND, "--as", "CSDC"),
+    "asset action list": (BOND,),
+    "party income": ("broker-1",),
+    "market obligation list": ("broker-1",),
+    "party tasks": ("broker-2",),
+    "asset link breaks": (),
+    "network fork evidence": (),
+    "network capacity": (),
+    "contract portfolio": ("broker-1",),
     "money supply": (),
-    "orders list": (),
-    "permissions explain": ("--who", "CSDC", "--what", "close_day"),
-    "venue report": ("broker-1",),
+    "account orders list": (),
+    "party permissions explain": ("--who", "CSDC", "--what", "close_day"),
+    "market venue report": ("broker-1",),
     "instruction show": ("T-1",),
     "instruction simulate": ("T-1",),
     "instruction list": (),
     "contract list": ("broker-1",),
     "contract status": (),  # with the identifier of the one that is made
-    "readers show": (),
-    "rulebook": (),
-    "credit show": ("broker-1",),
-    "penalties list": ("broker-1",),
-    "penalties rules": ("XNET",),
+    "network readers show": (),
+    "network rulebook": (),
+    "market credit show": ("broker-1",),
+    "market penalties list": ("broker-1",),
+    "market penalties rules": ("XNET",),
     "netting show": ("XNET",),
     "netting nets": ("XNET",),
     "netting legs": ("XNET",),
     "netting losses": ("XNET", "broker-3"),
-    "parked": ("broker-1",),
+    "party parked": ("broker-1",),
     "repo list": ("broker-1",),
     "repo show": (object_id(OpenRepo.code, account_named("broker-3"), bytes(16)).hex(),),
 }
@@ -65,12 +66,11 @@ def cluster() -> Iterator[Cluster]:
         yield made
 
 
-def with_at(command: Any, name: str = "") -> Iterator[str]:
+def with_at(root: Any) -> Iterator[str]:
     """The names of all commands that take ``--at``."""
-    for part, inner in getattr(command, "commands", {}).items():
-        yield from with_at(inner, f"{name} {part}".strip())
-    if any(parameter.opts == ["--at"] for parameter in command.params):
-        yield name
+    for path, command, _ in commands_of(root, root.context_class(root), "p2pledger"):
+        if any(parameter.opts == ["--at"] for parameter in command.params):
+            yield path.removeprefix("p2pledger ")
 
 
 def deal(ledger: Ledger) -> str:
@@ -140,7 +140,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
         time = found.values["time"]
         assert found.values == {**values, "height": height, "time": time}, name
         assert f"after the block of height {height}, {time[:10]}" in found.talk
-    assert ask("holders").values["holders"] != then["holders"]["holders"]
+    assert ask("asset holders").values["holders"] != then["asset holders"]["holders"]
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.cli.layout import entries_below
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.move import GUARDS, SUPPLY_GUARDS
 from p2pledger.primitives.chain.transactions import OPERATIONS
@@ -22,6 +23,7 @@ from tests.golden import check_golden
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs/reference/operations.md"
 REASONS_PAGE = DOCUMENT.with_name("reason-codes.md")
+COMMANDS = {entry.operation: path for path, entry in entries_below()}
 HEADINGS = ("who may", "signed by", "needs", "changes", "refuses", "asks")
 SUBJECTS = (
     (1, "Holdings, accounts, native money and validators"),
@@ -46,7 +48,7 @@ PREAMBLE = """\
 A transaction carries a list of operations; all of them succeed, or nothing changes. On the wire an operation is the
 array of its code and its fields in the order of its table ([protocol](protocol/transactions.md));
 any other encoding is refused before it reaches the ledger. The last column gives a field's text form, which
-`p2pledger market`, scenario files and views share. An operation that creates an object may carry a *salt*, which
+commands, scenario files and views share. An operation that creates an object may carry a *salt*, which
 distinguishes otherwise equal objects. The object's identifier is derived from it ([tags](protocol/encoding.md)), and
 clients choose a random salt if none is given.
 
@@ -149,6 +151,7 @@ def operation_part(kind: type[Operation]) -> Iterator[str]:
     yield ""
     yield "| | |"
     yield "|---|---|"
+    yield f"| command | `p2pledger {COMMANDS[operation_name(kind)]}` |"
     for heading, text in headings(RULES[kind]).items():
         yield f"| {heading} | {text} |"
     yield ""

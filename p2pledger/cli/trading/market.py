@@ -1,8 +1,8 @@
-"""p2pledger market: one command for each ledger operation, generated from its schema.
+"""One command for each ledger operation, generated from its schema.
 
 The fields of an operation are the options, parsed by ``notation/operations.py``, and its docstring is the help. A node
 reports the required signers from the operation's rule; the keys come from the cluster's directory. A new operation
-therefore needs no code here.
+therefore needs only a place in ``layout.py``.
 
 Commands are generated on lookup, so that ``p2pledger --help`` does not load the operations.
 """
@@ -43,6 +43,11 @@ if not TYPE_CHECKING:
 _FIELD: Final = "field_"
 """Beginning of the name of a parameter that is a field, so that none clashes with an option of every command."""
 
+_NOTATION: Final = (
+    "Amounts are decimal numbers. Separate list items with commas, and records with semicolons. Write dates as "
+    "2026-03-02, and times in ISO 8601 with an offset. docs/reference/operations.md says who may send the operation."
+)
+
 ZoneOption: Final = typer.Option(
     "--zone",
     help="A place such as Europe/Berlin, for --utc-offset and --offset-changes: its summer time is written into the "
@@ -56,7 +61,7 @@ SignOption = Annotated[
 
 
 class MarketCommands(TyperGroup):
-    """A command for each operation."""
+    """All operations in one flat group, for programs that embed ``app``. ``layout.py`` groups them by noun."""
 
     def list_commands(self, ctx: Any) -> list[str]:
         from p2pledger.primitives.notation.operations import NAMES
@@ -66,42 +71,27 @@ class MarketCommands(TyperGroup):
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         from p2pledger.primitives.notation.operations import NAMES
 
-        kind = NAMES.get(cmd_name.replace("-", "_"))
-        return None if kind is None else _command_of(cmd_name, kind)
-
-    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        from difflib import get_close_matches
-
-        known = self.list_commands(ctx)
-        if args and not args[0].startswith("-") and args[0].replace("_", "-") not in known:
-            near = get_close_matches(args[0], known, n=1)
-            ctx.fail(f"No such command '{args[0]}'." + (f" Did you mean '{near[0]}'?" if near else ""))
-        return super().resolve_command(ctx, args)
+        name = cmd_name.replace("-", "_")
+        return operation_command(name) if name in NAMES else None
 
 
-app = typer.Typer(
-    cls=MarketCommands,
-    help="Every operation of the ledger, with its fields as options.",
-    no_args_is_help=True,
-    epilog=(
-        "Amounts are decimal numbers of the asset beside them, lists are parted by commas (of records: semicolons), "
-        "days are 2026-03-02, times ISO 8601 with their offset. docs/reference/operations.md says who may do what."
-    ),
-)
+app = typer.Typer(cls=MarketCommands, help="Every ledger operation, with its fields as options.", no_args_is_help=True)
 
 
 @app.callback()
 def market() -> None:
-    """Every operation of the ledger, with its fields as options."""
+    """Every ledger operation, with its fields as options."""
 
 
-def _command_of(name: str, kind: type[Operation]) -> Any:
-    """The command of one operation: a function with its fields in its signature, as typer wants it.
+def operation_command(operation: str) -> Any:
+    """Return the command that sends an operation, with its fields as options.
 
     A calendar may name its zone instead of its offsets from UTC, which are looked up here.
     """
     from p2pledger.api.zones import ZONED
-    from p2pledger.primitives.notation.operations import expected, may_be_left_out
+    from p2pledger.primitives.notation.operations import NAMES, expected, may_be_left_out
+
+    name, kind = operation.replace("_", "-"), NAMES[operation]
 
     @command
     def run(**given: Any) -> None:
@@ -110,7 +100,7 @@ def _command_of(name: str, kind: type[Operation]) -> Any:
         send_operation(name, {key: value for key, value in texts.items() if value is not None}, **rest)
 
     parameters = []
-    has_zone = name.replace("-", "_") == ZONED
+    has_zone = operation == ZONED
     if has_zone:
         asked = Annotated[str | None, ZoneOption]
         named = inspect.Parameter(_FIELD + "zone", inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
@@ -146,7 +136,7 @@ def _command_of(name: str, kind: type[Operation]) -> Any:
     run.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     run.__annotations__ = {item.name: item.annotation for item in parameters}
     single = typer.Typer(add_completion=False, rich_markup_mode=None)
-    single.command(name, help=inspect.cleandoc(kind.__doc__ or ""))(run)
+    single.command(name, help=inspect.cleandoc(kind.__doc__ or ""), epilog=_NOTATION)(run)
     return typer.main.get_command(single)
 
 

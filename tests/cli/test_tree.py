@@ -1,0 +1,96 @@
+"""The tree of commands: its help fits a screen, former spellings work, and a run builds only its own command."""
+
+import re
+import subprocess
+import sys
+from collections import Counter
+
+import pytest
+from typer.main import get_command
+from typer.testing import CliRunner
+
+from p2pledger.cli.app import app
+from p2pledger.cli.layout import ROOT, entries_below, former_spellings
+from p2pledger.primitives.notation.operations import NAMES
+from tests.cli.commands import Command
+
+TREE = get_command(app)
+
+
+def command_at(path):
+    found = TREE
+    for word in path.split():
+        found = found.get_command(None, word)
+    return found
+
+
+def help_of(path):
+    return CliRunner().invoke(app, [*path.split(), "--help"], terminal_width=78).output
+
+
+def test_the_top_level_help_fits_one_screen() -> None:
+    lines = help_of("").splitlines()
+    assert len(lines) <= 40
+    assert max(map(len, lines)) <= 80
+    assert [line.split()[0] for line in lines if line.startswith("  ")] == [entry.name for entry in ROOT.members]
+
+
+def test_the_help_of_each_group_fits_one_screen_and_lists_no_former_spelling() -> None:
+    for path, entry in entries_below():
+        if entry.members is not None:
+            text = help_of(path)
+            assert len(text.splitlines()) <= 40, path
+            listed = re.findall(r"^  ([a-z-]+) ", text.partition("Commands:")[2], re.MULTILINE)
+            assert listed == command_at(path).visible()
+            assert len(listed) == len(set(listed)), f"two commands of {path} have one name"
+            assert not {f"{path} {name}" for name in listed} & set(former_spellings())
+
+
+def test_every_operation_has_one_visible_place() -> None:
+    places = Counter(entry.operation for _, entry in entries_below() if entry.operation)
+    assert places == Counter(list(NAMES)), "give each operation one line in p2pledger/cli/layout.py"
+
+
+def test_a_former_spelling_is_hidden_and_takes_the_same_options() -> None:
+    for former, present in former_spellings().items():
+        old, new = command_at(former), command_at(present)
+        assert (old.hidden, new.hidden) == (True, False), former
+        assert (old.help, [each.opts for each in old.params]) == (new.help, [each.opts for each in new.params])
+    assert command_at("market open_repo").help == command_at("repo open").help
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("holdngs", "'holdings'"),
+        ("positons", "'p2pledger account positions'"),
+        ("escrow", "'p2pledger account escrow'"),
+        ("repo opne", "'open'"),
+        ("repo lst", "'list'"),
+        ("market open-rep", "'p2pledger repo open'"),
+    ],
+)
+def test_a_typo_is_answered_with_a_visible_spelling(p2pledger: Command, typed: str, meant: str) -> None:
+    done = p2pledger(*typed.split())
+    assert done.code == 2
+    assert f"Did you mean {meant}?" in done.talk
+
+
+@pytest.mark.parametrize(
+    ("typed", "offered"), [("p", ["party", "proof"]), ("repo re", ["reprice"]), ("market o", ["offer", "obligation"])]
+)
+def test_completion_offers_visible_spellings(typed: str, offered: list[str]) -> None:
+    env = {"_P2PLEDGER_COMPLETE": "complete_bash", "COMP_WORDS": f"p2pledger {typed}"}
+    done = CliRunner().invoke(app, env={**env, "COMP_CWORD": str(len(typed.split()))})
+    assert done.output.split() == offered
+
+
+@pytest.mark.parametrize(
+    ("typed", "modules"), [("", []), ("keys show", ["operating.keys"]), ("node doctor", ["operating.doctor"])]
+)
+def test_a_command_imports_no_other(typed: str, modules: list[str]) -> None:
+    script = "import sys; from p2pledger.cli.app import app; app(standalone_mode=False); print(*sys.modules)"
+    words = [sys.executable, "-c", script, *typed.split(), "--help"]
+    loaded = subprocess.run(words, capture_output=True, text=True, check=True).stdout.split()
+    found = [name.removeprefix("p2pledger.cli.") for name in loaded if name.startswith("p2pledger.cli.")]
+    assert [name for name in found if "." in name and not name.startswith("shared.")] == modules
