@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from p2pledger.cli.usage import Heading
-
 
 class Entry(NamedTuple):
     """A command, or a group of commands."""
@@ -191,9 +189,7 @@ _MARKET: Final = _group(
     _group(
         "obligation",
         "List, pay, set off and write off debts.",
-        _moved(
-            "list", "List a party's payables and receivables.", "trading.obligations:obligations", "obligations"
-        ),
+        _moved("list", "List a party's payables and receivables.", "trading.obligations:obligations", "obligations"),
         _send("pay", "pay_obligation", "Pay an obligation, in full or in part."),
         _send("set-off", "set_off_obligations", "Set off two mutual obligations."),
         _send("write-off", "write_off_obligation", "Forgive an amount of an obligation."),
@@ -383,11 +379,11 @@ _BENCH: Final = _group(
 )
 
 SECTIONS: Final = {
-    Heading.START: (
+    "Start here": (
         Entry("demo", "Settle trades on a temporary cluster, and verify the result.", "operating.demo:demo"),
         _CLUSTER,
     ),
-    Heading.TRADE: (
+    "Trade and settle": (
         _TX,
         _group("draft", "Collect several parties' signatures for a transaction.", target="trading.drafts:app"),
         _INSTRUCTION,
@@ -397,7 +393,7 @@ SECTIONS: Final = {
         _CONTRACT,
         _MARKET,
     ),
-    Heading.HOLD: (
+    "Parties and assets": (
         Entry("holdings", "Show a party's free and locked holdings.", "holdings.inspect:holdings"),
         Entry("statement", "Print a statement of account.", "holdings.statement:statement"),
         _PARTY,
@@ -405,13 +401,13 @@ SECTIONS: Final = {
         _ASSET,
         _MONEY,
     ),
-    Heading.PROVE: (
+    "Report and verify": (
         _REPORT,
         _AUDIT,
         _PROOF,
         Entry("verify", "Verify stored data offline, from the genesis on.", "proofs.verify:verify"),
     ),
-    Heading.GOVERN: (
+    "Operate": (
         _NODE,
         _NETWORK,
         _group("keys", "Create, encrypt and inspect key files.", target="operating.keys:app"),

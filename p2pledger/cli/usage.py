@@ -22,14 +22,14 @@ _UsageError: Final[type[Exception]] = typer.BadParameter.__mro__[1]
 
 
 class Heading(StrEnum):
-    """Titles for the sections of ``p2pledger --help``."""
+    """The sections of the help of earlier releases, kept for programs that import them."""
 
     START = "Start here"
     TRADE = "Trade and settle"
-    HOLD = "Parties and assets"
+    HOLD = "See who holds what"
     OVERSEE = "Oversee the market"
-    PROVE = "Report and verify"
-    GOVERN = "Operate"
+    PROVE = "Check and prove"
+    GOVERN = "Govern the network"
     MEASURE = "Measure and simulate"
 
 

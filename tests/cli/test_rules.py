@@ -21,7 +21,7 @@ def test_a_version_of_the_rules_from_its_proposal_to_the_nodes(p2pledger: Comman
         before = p2pledger("rules", "show", "--json", *place).values
         assert (before["in_force"], before["known"], before["activated"]) == (1, NEWEST_RULES, [])
         early = p2pledger("proposal", "make", "--set", "due_per_block=9", "--by", "CCDC", *place)
-        assert (early.code, "p2pledger rules" in early.talk) == (1, True), early.talk
+        assert (early.code, "p2pledger network rules" in early.talk) == (1, True), early.talk
         assert p2pledger("rules", "propose", file, "--epoch", 1, *place).code == 2, "that epoch is fixed"
         assert p2pledger("rules", "propose", file, "--epoch", 2**64, *place).code == 2, "no file can hold that epoch"
         proposed = p2pledger("rules", "propose", file, "--epoch", 500, "--json", *place)

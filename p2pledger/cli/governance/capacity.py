@@ -1,4 +1,4 @@
-"""p2pledger capacity: show the block limits in force, and the reasons for them."""
+"""p2pledger network capacity: show the block limits in force, and the reasons for them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def capacity(
     """Show what a block may hold. With elastic capacity also how full blocks are, attestations and decisions.
 
     \b
-    Example: p2pledger capacity
+    Example: p2pledger network capacity
     """
     answer, _ = read_view(directory, node, lambda client, names: client.capacity(), at=at)
     if as_json:

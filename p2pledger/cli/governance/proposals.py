@@ -1,4 +1,4 @@
-"""p2pledger proposal: propose changes to the network, and vote on them (docs/operating/governance.md)."""
+"""p2pledger network proposal: propose changes to the network, and vote on them (docs/operating/governance.md)."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def make(
     """Put changes to the vote. This is no vote for them yet.
 
     \b
-    Example: p2pledger proposal make --set due_per_block=2048 --by CCDC
+    Example: p2pledger network proposal make --set due_per_block=2048 --by CCDC
     """
     import os
 
@@ -111,7 +111,7 @@ def vote(
     """Vote on a proposal, once.
 
     \b
-    Example: p2pledger proposal vote 1 yes --by CSDC
+    Example: p2pledger network proposal vote 1 yes --by CSDC
     """
     from itertools import takewhile
 
@@ -142,7 +142,7 @@ def withdraw(
     """Take back an open proposal of your own.
 
     \b
-    Example: p2pledger proposal withdraw 1 --by CCDC
+    Example: p2pledger network proposal withdraw 1 --by CCDC
     """
     from p2pledger.primitives.market.governance import WithdrawProposal
 
@@ -169,7 +169,7 @@ def decree(
     """Make changes without a vote, as the designated operator.
 
     \b
-    Example: p2pledger proposal decree --set due_per_block=2048 --by CCDC
+    Example: p2pledger network proposal decree --set due_per_block=2048 --by CCDC
     """
     import os
 
@@ -196,7 +196,7 @@ def show(
     """Show the changes, the votes and the outcome of a proposal.
 
     \b
-    Example: p2pledger proposal show 1 --wait
+    Example: p2pledger network proposal show 1 --wait
     """
     from p2pledger.api.proposals import change_plain
     from p2pledger.cli.governance.proposal_text import proposal_text
@@ -228,7 +228,7 @@ def listed(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = ""
     """List all proposals, decrees of the operator, and changes by node keys.
 
     \b
-    Example: p2pledger proposal list
+    Example: p2pledger network proposal list
     """
     from p2pledger.cli.governance.proposal_text import standing_text
 
@@ -275,7 +275,7 @@ async def _ended(client: Questions, number: int, timeout_s: float) -> Viewed[Pro
             said = standing
             say(f"waiting at height {answer.height}: {standing}")
         if trio.current_time() > until_s:
-            hint = f"See who has voted: p2pledger proposal show {number}"
+            hint = f"See who has voted: p2pledger network proposal show {number}"
             raise TimedOut(
                 f"proposal {number} is not in force after {timeout_s:g} s", why=f"it is {standing}", hint=hint
             )

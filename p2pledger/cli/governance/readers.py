@@ -1,4 +1,4 @@
-"""p2pledger readers: show whether read access to a network is open or closed, and let the registrars change it."""
+"""p2pledger network readers: show and change whether read access is open or closed."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def show(
     """Say whether the network is open, what each keeper of a register wants, and what the one who asks may read.
 
     \b
-    Example: p2pledger readers show --as broker-1
+    Example: p2pledger network readers show --as broker-1
     """
     answer, _ = read_view(directory, node, lambda client, names: client.readers(), reader, at=at)
     found = answer.statement
@@ -72,8 +72,8 @@ def close(
     those that they keep, depositories their registers, regulators, auditors and the nodes everything.
 
     \b
-    Examples: p2pledger readers close
-              p2pledger readers close CSDC
+    Examples: p2pledger network readers close
+              p2pledger network readers close CSDC
     """
     _decide(directory, node, keepers, True, simulate, timeout, max_fee, as_json)
 
@@ -92,7 +92,7 @@ def open_again(
     """Let every member read everything again, unless more than half of the keepers still want it closed.
 
     \b
-    Example: p2pledger readers open CSDC
+    Example: p2pledger network readers open CSDC
     """
     _decide(directory, node, keepers, False, simulate, timeout, max_fee, as_json)
 

@@ -1,4 +1,4 @@
-"""p2pledger recovery: appoint guardians, and replace the lost or stolen keys of an account."""
+"""p2pledger account recovery: appoint guardians, and replace the lost or stolen keys of an account."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def show(
     """Show the keys of an account, its guardians, and its latest recovery.
 
     \b
-    Example: p2pledger recovery show broker-1
+    Example: p2pledger account recovery show broker-1
     """
     answer, names = _read(who, directory, node, reader)
     if as_json:
@@ -80,7 +80,7 @@ def set_guardians(
     """Name the guardians of an account. A later change waits for the time lock in force.
 
     \b
-    Example: p2pledger recovery set broker-1 --guardian CCDC --guardian CSDC --guardian ICBC
+    Example: p2pledger account recovery set broker-1 --guardian CCDC --guardian CSDC --guardian ICBC
     """
     if none == bool(guardian):
         raise InvalidInput("it is not clear who the guardians are", hint="Give --guardian, or --none", code="usage")
@@ -111,7 +111,7 @@ def start(
     """As guardians, give an account new keys after its time lock.
 
     \b
-    Example: p2pledger recovery start broker-1 --new-key new.json --by CCDC --by CSDC
+    Example: p2pledger account recovery start broker-1 --new-key new.json --by CCDC --by CSDC
     """
     fields = {"guardians": _listed(by), "policy": _policy(new_key, keys_needed), "suspend": str(suspend)}
     _send("start_recovery", who, fields, directory, node, timeout, draft, as_json)
@@ -137,7 +137,7 @@ def order(
     """As two regulators, give an account new keys after a time lock.
 
     \b
-    Example: p2pledger recovery order broker-1 --new-key new.json --by CSRC --by court --document ruling.pdf
+    Example: p2pledger account recovery order broker-1 --new-key new.json --by CSRC --by court --document ruling.pdf
     """
     from hashlib import file_digest
 
@@ -164,7 +164,7 @@ def cancel(
     """Stop a pending recovery: as the account with one guardian, as enough guardians, or as two regulators.
 
     \b
-    Example: p2pledger recovery cancel broker-1 --by broker-1 --by ICBC
+    Example: p2pledger account recovery cancel broker-1 --by broker-1 --by ICBC
     """
     latest = _read(who, directory, node)[0].statement.latest
     if not latest or latest[0].status != "pending":

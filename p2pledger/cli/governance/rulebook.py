@@ -1,4 +1,4 @@
-"""p2pledger rulebook: show the rules in force at a height, or the differences between two heights."""
+"""p2pledger network rulebook: show the rules in force at a height, or the differences between two heights."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def rulebook(
     """Print the rules in force, or how they have changed.
 
     \b
-    Example: p2pledger rulebook --since 1
+    Example: p2pledger network rulebook --since 1
     """
     answer, _ = read_view(directory, node, lambda client, _: client.rulebook(), at=at)
     sections = _sections(answer.statement)

@@ -1,4 +1,4 @@
-"""p2pledger rules: show the rules version in force, and activate the next with the approval of a quorum.
+"""p2pledger network rules: show the rules version in force, and activate the next with the approval of a quorum.
 
 A change is passed around as a file: *propose* writes it, each validator signs it with *approve*, and *submit* sends it.
 Rules version 1 has no transaction for this, so there *submit* copies the file into the directories of the nodes.
@@ -34,7 +34,7 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
     """Show the rules version in force, the one that is to come, and the newest that this program knows.
 
     \b
-    Example: p2pledger rules show
+    Example: p2pledger network rules show
     """
     import trio
 
@@ -85,7 +85,7 @@ def propose(
     Every node should run a program that knows the version before it is submitted: others stop when it comes.
 
     \b
-    Example: p2pledger rules propose rules.json
+    Example: p2pledger network rules propose rules.json
     """
     import trio
 
@@ -129,7 +129,7 @@ def approve(
     """Sign a proposal with a validator's node key. Nothing runs or is sent: the key may lie on another machine.
 
     \b
-    Example: p2pledger rules approve rules.json CCDC
+    Example: p2pledger network rules approve rules.json CCDC
     """
     from p2pledger.cluster.approving import approve
     from p2pledger.cluster.consortium import Consortium
@@ -160,7 +160,7 @@ def submit(
     machine needs it there too, as rules.json.
 
     \b
-    Example: p2pledger rules submit rules.json
+    Example: p2pledger network rules submit rules.json
     """
     import trio
 

@@ -1,4 +1,4 @@
-"""p2pledger stake, delegate, undelegate and delegates: stake native money on block producers.
+"""p2pledger network stake and network delegates: stake native money on block producers.
 
 Under pos a stake lets its key produce blocks, under dpos it votes for its key as a delegate: one operation, two names.
 """
@@ -46,7 +46,7 @@ def stake_show(
     """Show stakes: whose, how much, behind which key, and how much coin-age they have gathered.
 
     \b
-    Example: p2pledger stake show VENUE-A
+    Example: p2pledger network stake show VENUE-A
     """
     import trio
 
@@ -129,7 +129,7 @@ def stake_add(
     """Stake native money behind a producer's key.
 
     \b
-    Example: p2pledger stake add broker-1 5000 VENUE-A
+    Example: p2pledger network stake add broker-1 5000 VENUE-A
     """
     _stake(directory, member, amount, key, node, simulate, timeout, max_fee, as_json)
 
@@ -149,7 +149,7 @@ def stake_remove(
     """Take a whole stake back.
 
     \b
-    Example: p2pledger stake remove broker-1 ID
+    Example: p2pledger network stake remove broker-1 ID
     """
     _unstake(directory, member, stake, node, simulate, timeout, max_fee, as_json)
 
@@ -169,7 +169,7 @@ def delegate(
     """Vote for a delegate with native money (dpos). It counts from the next election on.
 
     \b
-    Example: p2pledger delegate broker-1 5000 VENUE-A
+    Example: p2pledger network delegates vote broker-1 5000 VENUE-A
     """
     _stake(directory, member, amount, key, node, simulate, timeout, max_fee, as_json)
 
@@ -188,7 +188,7 @@ def undelegate(
     """Take a vote for a delegate back, with its money (dpos).
 
     \b
-    Example: p2pledger undelegate broker-1 ID
+    Example: p2pledger network delegates unvote broker-1 ID
     """
     _unstake(directory, member, stake, node, simulate, timeout, max_fee, as_json)
 
@@ -203,7 +203,7 @@ def delegates_show(
     The order that comes out is compared with who wrote the final blocks of this round: exit code 1 if it differs.
 
     \b
-    Example: p2pledger delegates show
+    Example: p2pledger network delegates show
     """
     import trio
 

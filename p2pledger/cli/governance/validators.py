@@ -1,4 +1,4 @@
-"""p2pledger validators: show the validator set, and change it with the approval of a quorum (simplex).
+"""p2pledger network validators: show the validator set, and change it with the approval of a quorum (simplex).
 
 A change is passed around as a file: *propose* writes it, each validator signs it with *approve*, and the fee payer
 sends it with *submit*. It takes effect in the epoch after the next; under ``voted_powers``, counted from the end of
@@ -39,7 +39,7 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
     """Show the validators of this epoch, of those to come, and who was found to contradict itself.
 
     \b
-    Example: p2pledger validators show
+    Example: p2pledger network validators show
     """
     import trio
 
@@ -97,7 +97,7 @@ def attendance(
     (docs/operating/monitoring.md).
 
     \b
-    Example: p2pledger validators attendance --node CCDC
+    Example: p2pledger network validators attendance --node CCDC
     """
     import time
     from dataclasses import asdict
@@ -147,8 +147,8 @@ def propose(
     """Write a proposal for other validators than those known to the ledger now. The file must not exist.
 
     \b
-    Examples: p2pledger validators propose change.json --remove VENUE-B
-              p2pledger validators propose change.json --weight CCDC=2
+    Examples: p2pledger network validators propose change.json --remove VENUE-B
+              p2pledger network validators propose change.json --weight CCDC=2
     """
     import trio
 
@@ -181,7 +181,7 @@ def approve(
     """Sign a proposal with a validator's node key. Nothing runs or is sent: the key may lie on another machine.
 
     \b
-    Example: p2pledger validators approve change.json CCDC
+    Example: p2pledger network validators approve change.json CCDC
     """
     from p2pledger.cluster.approving import approve
     from p2pledger.cluster.proposal import Proposal
@@ -206,7 +206,7 @@ def submit(
     """Hand in a proposal that a quorum has approved.
 
     \b
-    Example: p2pledger validators submit change.json
+    Example: p2pledger network validators submit change.json
     """
     from p2pledger.cluster.proposal import Proposal
     from p2pledger.cluster.remote import Remote

@@ -1,4 +1,4 @@
-"""p2pledger export and sql: export and query the ledger as tables."""
+"""p2pledger report export and sql: export and query the ledger as tables."""
 
 from __future__ import annotations
 
@@ -96,10 +96,10 @@ def export(
     Needs a cluster with an index: p2pledger cluster up --index.
 
     \b
-    Examples: p2pledger export movements holdings --from 2026-03-01 --to 2026-03-31
-              p2pledger export register --asset CND100000017@CSDC --at 2026-03-02 --format csv
-              p2pledger export all --follow --out s3://lake/market
-              p2pledger export all --dry
+    Examples: p2pledger report export movements holdings --from 2026-03-01 --to 2026-03-31
+              p2pledger report export register --asset CND100000017@CSDC --at 2026-03-02 --format csv
+              p2pledger report export all --follow --out s3://lake/market
+              p2pledger report export all --dry
     """
     from p2pledger.data import export as files
     from p2pledger.data.packages import require_packages
@@ -218,8 +218,8 @@ def sql(
     Needs a cluster with an index: p2pledger cluster up --index.
 
     \b
-    Examples: p2pledger sql "select party, asset, total from register" --at 2026-03-02
-              p2pledger sql "select asset, sum(amount) from movements group by asset" --format csv
+    Examples: p2pledger report sql "select party, asset, total from register" --at 2026-03-02
+              p2pledger report sql "select asset, sum(amount) from movements group by asset" --format csv
     """
     from p2pledger.data.sql import Limits, Session
     from p2pledger.primitives.text.saved_text import text_of

@@ -1,4 +1,4 @@
-"""p2pledger follow and cluster index: stream the events of an account as JSON lines, and manage the index."""
+"""p2pledger account follow and cluster index: stream the events of an account as JSON lines, and manage the index."""
 
 from __future__ import annotations
 
@@ -42,9 +42,9 @@ def follow(
     meanwhile, give its "cursor" to --after. Needs a cluster with an index: p2pledger cluster up --index.
 
     \b
-    Examples: p2pledger follow broker-1
-              p2pledger follow broker-1 --until now
-              p2pledger follow broker-1 --asset CNY@ICBC --after now
+    Examples: p2pledger account follow broker-1
+              p2pledger account follow broker-1 --until now
+              p2pledger account follow broker-1 --asset CNY@ICBC --after now
     """
     import json
 

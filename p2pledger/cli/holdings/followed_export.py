@@ -1,4 +1,4 @@
-"""p2pledger export --follow: reports the progress of a data set, and turns signals into a clean stop."""
+"""p2pledger report export --follow: reports the progress of a data set, and turns signals into a clean stop."""
 
 from __future__ import annotations
 

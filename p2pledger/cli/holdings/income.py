@@ -1,4 +1,4 @@
-"""p2pledger actions and income: show the corporate actions of an asset, and the entitlements of a party."""
+"""Show the corporate actions of an asset, and the entitlements of a party."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def actions(
     """List what an asset pays to its holders, when, and what happens next.
 
     \b
-    Example: p2pledger actions CND100000017@CSDC
+    Example: p2pledger asset action list CND100000017@CSDC
     """
     from p2pledger.primitives.names import asset_id, asset_text
     from p2pledger.primitives.text.amounts import amount_text
@@ -86,7 +86,7 @@ def income(
     """Show what a party is due from what it holds: interest and dividends that are announced and not paid yet.
 
     \b
-    Example: p2pledger income broker-2
+    Example: p2pledger party income broker-2
     """
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text

@@ -1,4 +1,4 @@
-"""p2pledger holdings and p2pledger block: show balances and blocks."""
+"""p2pledger holdings and p2pledger network block: show balances and blocks."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ def show(
     """Print a block: its operations, and what settled in it, with who gave what to whom.
 
     \b
-    Example: p2pledger block show 12
+    Example: p2pledger network block show 12
     """
     import trio
 

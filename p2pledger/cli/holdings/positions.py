@@ -1,4 +1,4 @@
-"""p2pledger positions, holders, investor and look-through: show holdings by party and by asset."""
+"""Show holdings by account, by investor and by asset."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def positions(
     """Show what a party or an account holds, by bucket: what for, and which orders lie on it.
 
     \b
-    Example: p2pledger positions broker-1
+    Example: p2pledger account positions broker-1
     """
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
@@ -85,8 +85,8 @@ def holders(
     """List who holds an asset, in the order of their accounts; at the end of a record day, for instance.
 
     \b
-    Examples: p2pledger holders CND100000017@CSDC
-              p2pledger holders CND100000017@CSDC --at 2026-03-02
+    Examples: p2pledger asset holders CND100000017@CSDC
+              p2pledger asset holders CND100000017@CSDC --at 2026-03-02
     """
     import trio
 
@@ -152,7 +152,7 @@ def investor(
     """Show one investor over all registers, what omnibus accounts hold for him among it; to those entitled.
 
     \b
-    Example: p2pledger investor broker-1 --as CCDC
+    Example: p2pledger party investor broker-1 --as CCDC
     """
     from p2pledger.primitives.text.amounts import amount_text
 
@@ -193,7 +193,7 @@ def look_through(
     """Show who stands behind an omnibus holding; to those entitled.
 
     \b
-    Example: p2pledger look-through ACCOUNT CNE100000007@CSDC --as CSDC
+    Example: p2pledger account look-through ACCOUNT CNE100000007@CSDC --as CSDC
     """
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.text.amounts import amount_text

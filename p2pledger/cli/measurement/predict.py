@@ -1,4 +1,4 @@
-"""p2pledger sim predict: latency and capacity of networks that do not fit this machine."""
+"""p2pledger bench sim predict: latency and capacity of networks that do not fit this machine."""
 
 from __future__ import annotations
 
@@ -48,9 +48,9 @@ def predict(
     """Predict latency and capacity for validators with a machine each, from costs measured on this machine.
 
     \b
-    Examples: p2pledger sim predict -n 30 -n 100 --check
-              p2pledger sim predict --regions frankfurt,paris,london --objective 200
-              p2pledger sim predict --network network.toml --set batch_delay_ms=100 --json
+    Examples: p2pledger bench sim predict -n 30 -n 100 --check
+              p2pledger bench sim predict --regions frankfurt,paris,london --objective 200
+              p2pledger bench sim predict --network network.toml --set batch_delay_ms=100 --json
     """
     from dataclasses import asdict
 

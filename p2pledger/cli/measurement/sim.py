@@ -1,4 +1,4 @@
-"""p2pledger sim: run nodes in a deterministic simulation with network and disk faults."""
+"""p2pledger bench sim: run nodes in a deterministic simulation with network and disk faults."""
 
 from __future__ import annotations
 
@@ -68,10 +68,10 @@ def run(
     """Live through seeded worlds and judge them: agreement, conservation, progress. Exit code 1 on a violation.
 
     \b
-    Examples: p2pledger sim run --seed 7
-              p2pledger sim run --seeds 1..300
-              p2pledger sim run --seed 7 --business
-              p2pledger sim run --seed 7 --network network.toml
+    Examples: p2pledger bench sim run --seed 7
+              p2pledger bench sim run --seeds 1..300
+              p2pledger bench sim run --seed 7 --business
+              p2pledger bench sim run --seed 7 --network network.toml
     """
     from contextlib import nullcontext
 
@@ -146,10 +146,10 @@ def model(
     Rules that can be left out: one-block, parent, gap, exclusive, quorum.
 
     \b
-    Examples: p2pledger sim model
-              p2pledger sim model --views 5 --condensed
-              p2pledger sim model --faulty 2
-              p2pledger sim model --condensed --without gap
+    Examples: p2pledger bench sim model
+              p2pledger bench sim model --views 5 --condensed
+              p2pledger bench sim model --faulty 2
+              p2pledger bench sim model --condensed --without gap
     """
     import time
 
@@ -253,8 +253,8 @@ def campaign(
     """Live through many seeded worlds in several processes. Exit code 1 on a violation.
 
     \b
-    Examples: p2pledger sim campaign --seeds 1..2000
-              p2pledger sim campaign --seeds 1..500 --engine pos --plant keep-coin-age
+    Examples: p2pledger bench sim campaign --seeds 1..2000
+              p2pledger bench sim campaign --seeds 1..500 --engine pos --plant keep-coin-age
     """
     from p2pledger.sim.campaign import Orders
     from p2pledger.sim.campaign import campaign as live_through
@@ -268,7 +268,7 @@ def campaign(
     again += {None: "", True: " --business", False: " --no-business"}[business]
 
     def failed(violation: Violation) -> None:
-        replay = f"p2pledger sim run --seed {violation.seed} {again} --trace FILE"
+        replay = f"p2pledger bench sim run --seed {violation.seed} {again} --trace FILE"
         say(f"seed {violation.seed} {violation.checker}: {violation.detail}; see it again: {replay}")
 
     report = live_through(
@@ -322,8 +322,8 @@ def views(
     """Measure what a view of Simplex costs with many validators: network delays, processor time, bytes.
 
     \b
-    Examples: p2pledger sim views --validators 30 --views 50
-              p2pledger sim views --validators 100 --views 10 --json
+    Examples: p2pledger bench sim views --validators 30 --views 50
+              p2pledger bench sim views --validators 100 --views 10 --json
     """
     from p2pledger import core
     from p2pledger.sim.views import measure_views
@@ -373,8 +373,8 @@ def engines(
     The root is the one over the securities tables: native money, rewards, stakes and what the engines note are theirs.
 
     \b
-    Examples: p2pledger sim engines --trades 200
-              p2pledger sim engines --trades 2000 --seed 7 --json
+    Examples: p2pledger bench sim engines --trades 200
+              p2pledger bench sim engines --trades 2000 --seed 7 --json
     """
     from p2pledger.primitives.chain.genesis import ENGINES
     from p2pledger.sim.engines import EngineRun, recount, run_engine
@@ -430,8 +430,8 @@ def baseline(
     Exit code 1 if books do not add up or differ.
 
     \b
-    Examples: p2pledger sim baseline
-              p2pledger sim baseline --trades 1000 --seed 7 --json
+    Examples: p2pledger bench sim baseline
+              p2pledger bench sim baseline --trades 1000 --seed 7 --json
     """
     from p2pledger.sim.baseline import MODELLED, compare, percentile
 

@@ -1,4 +1,4 @@
-"""p2pledger tune: find the parameters with the lowest latency at a rate (docs/operating/tuning.md)."""
+"""p2pledger bench tune: find the parameters with the lowest latency at a rate (docs/operating/tuning.md)."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def tune(
     is met.
 
     \b
-    Examples: p2pledger tune --rate 500 --objective 100
-              p2pledger tune --rate 2000 --objective 800 --network network.toml --set batch_delay_ms=50 --json
+    Examples: p2pledger bench tune --rate 500 --objective 100
+              p2pledger bench tune --rate 2000 --objective 800 --network network.toml --set batch_delay_ms=50 --json
     """
     from p2pledger.bench import tune as tuning
 
@@ -62,7 +62,7 @@ def tune(
         print(f"\n{summary['findings']}\n")
         if summary["gain"] != "confirmed":
             print("A network that has other values gets the measured ones as follows.")
-        print(f"For a new network, add to 'genesis draft' or 'cluster up':\n  {summary['genesis_options']}")
+        print(f"For a new network, add to 'network genesis draft' or 'cluster up':\n  {summary['genesis_options']}")
         if summary["proposal"]:
             print(f"For a running network:\n  {summary['proposal']}")
     if not is_correct or summary["objective"] != "met":

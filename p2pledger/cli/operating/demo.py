@@ -170,7 +170,7 @@ def _play(name: str, directory: Path | None, *, as_json: bool, explorer: bool) -
     for what, took_ms in report.measured_ms.items():
         view.say(f"{what.replace('_', ' ')}: final after {took_ms:.0f} ms")
     if before_s:
-        view.say(f"  with custody transfer at T+1 (modelled: p2pledger sim baseline): {before_s / 3_600:.1f} h")
+        view.say(f"  with custody transfer at T+1 (modelled: p2pledger bench sim baseline): {before_s / 3_600:.1f} h")
     for finding in report.findings:
         view.say(f"FINDING  {finding}")
     view.say(

@@ -1,4 +1,4 @@
-"""p2pledger doctor: check the machine, the rules version, and the placement of validators in regions."""
+"""p2pledger node doctor: check the machine, the rules version, and the placement of validators in regions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""p2pledger genesis: assemble a genesis, which each founder signs on its own machine."""
+"""p2pledger network genesis: assemble a genesis, which each founder signs on its own machine."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def draft(
     """Write a founding file from the founders' cards. It can be edited until somebody signs it.
 
     \b
-    Example: p2pledger genesis draft founding.toml cards/*.toml --name bonds --set epoch_blocks=100
+    Example: p2pledger network genesis draft founding.toml cards/*.toml --name bonds --set epoch_blocks=100
     """
     from p2pledger.cluster.cards import Card, cards_in, read_toml
     from p2pledger.cluster.founding import Founding
@@ -56,7 +56,7 @@ def draft(
     _show(founding, file, as_json)
     if not founding.parameters.retention_days:
         say("recommended: set retention_days, or every finished record stays in memory (docs/market/retention.md)")
-    say(f"next: send {file} to all founders; each runs 'p2pledger genesis sign'")
+    say(f"next: send {file} to all founders; each runs 'p2pledger network genesis sign'")
 
 
 @app.command()
@@ -82,7 +82,7 @@ def sign(
     """Sign a founding file with this institution's keys. Nothing is sent.
 
     \b
-    Example: p2pledger genesis sign founding.toml -d alpha
+    Example: p2pledger network genesis sign founding.toml -d alpha
     """
     from p2pledger.cluster.founding import Founding
     from p2pledger.cluster.institution import Institution
@@ -92,7 +92,7 @@ def sign(
     out = out or Path(f"{institution.card.name}.signature")
     write_new(out, founding.signed_by(institution.card, institution.keypairs()).encode())
     _show(founding, out, as_json)
-    say(f"next: send {out} to whoever runs 'p2pledger genesis assemble'")
+    say(f"next: send {out} to whoever runs 'p2pledger network genesis assemble'")
 
 
 @app.command()
@@ -106,7 +106,7 @@ def assemble(
     """Make the network file. Exit code 1, with names, while a signature is missing or founders disagree.
 
     \b
-    Example: p2pledger genesis assemble founding.toml *.signature
+    Example: p2pledger network genesis assemble founding.toml *.signature
     """
     from p2pledger.cluster.founding import Founding, Signature, agreed
     from p2pledger.cluster.network_file import NetworkFile

@@ -426,7 +426,7 @@ def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: ob
     if institution.card.is_validator and engine == "poa":
         say("warning: the validators of a poa network never change, so the new key can only follow")
     elif institution.card.is_validator and engine in ("pos", "dpos"):
-        say("next: move your stake to the new key with 'p2pledger stake'")
+        say("next: move your stake to the new key with 'p2pledger network stake'")
     _say_next(institution, proposal)
 
 
@@ -441,6 +441,6 @@ def _show(what: str, institution: Institution, as_json: bool, **more: object) ->
 
 def _say_next(institution: Institution, proposal: Path | None) -> None:
     if proposal is not None:
-        say(f"next: send {proposal} to a member, who runs 'p2pledger proposal make'")
+        say(f"next: send {proposal} to a member, who runs 'p2pledger network proposal make'")
     if institution.card.has_node:
         say(f"next: p2pledger node run --directory {institution.directory}")

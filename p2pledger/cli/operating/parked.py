@@ -1,4 +1,4 @@
-"""p2pledger parked: list the scheduled tasks that the ledger has parked after a fault."""
+"""p2pledger party parked: list the scheduled tasks that the ledger has parked after a fault."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def parked(
     """List a party's scheduled tasks that are parked after a fault. An operator sees all of them.
 
     \b
-    Example: p2pledger parked broker-1
+    Example: p2pledger party parked broker-1
     """
 
     async def ask(client: Questions, names: Names) -> Viewed[ParkedTasks]:
@@ -56,5 +56,5 @@ def parked(
                 ("task", lambda line: line.task.hex()),
             )
         )
-        say("'p2pledger market retry-task --by WHO --task TASK' runs one again; the nodes log 'fault_contained'")
+        say("'p2pledger party retry-task --by WHO --task TASK' runs one again; the nodes log 'fault_contained'")
     say(f"{counted(len(lines), 'parked task')} for {who} at height {answer.height}")

@@ -1,4 +1,4 @@
-"""p2pledger restart: continue a network that has lost its quorum (docs/operating/disaster-recovery.md)."""
+"""p2pledger network restart: continue a network that has lost its quorum (docs/operating/disaster-recovery.md)."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def report(
     """Report what a stopped node finalised and voted to finalise. It never runs on the old chain again.
 
     \b
-    Example: p2pledger restart report Alpha.report --yes -d alpha
+    Example: p2pledger network restart report Alpha.report --yes -d alpha
     """
     from p2pledger.cluster import restarting
     from p2pledger.cluster.institution import Institution
@@ -86,7 +86,7 @@ def propose(
     """Choose the last block from the reports, and name all validators that continue from it.
 
     \b
-    Example: p2pledger restart propose draft.restart *.report --validator cards.toml -d alpha
+    Example: p2pledger network restart propose draft.restart *.report --validator cards.toml -d alpha
     """
     from p2pledger.cluster import restarting
     from p2pledger.cluster.cards import cards_in, read_toml
@@ -104,7 +104,8 @@ def propose(
         warn(f"no card names the node of {', '.join(dropped)}, which would lose its seat")
     write_new(file, plan.encode())
     _show(plan, file, risks, as_json)
-    say(f"next: send {file} to all members, and the genesis hash by another way; each runs 'p2pledger restart sign'")
+    say(f"next: send {file} to all members, and the genesis hash by another channel")
+    say("      each runs 'p2pledger network restart sign'")
 
 
 @app.command()
@@ -135,7 +136,7 @@ def sign(
     """Check a restart, and sign it with this institution's member key. Nothing is sent.
 
     \b
-    Example: p2pledger restart sign draft.restart --genesis-hash HASH -d alpha
+    Example: p2pledger network restart sign draft.restart --genesis-hash HASH -d alpha
     """
     from p2pledger.cluster import restarting
     from p2pledger.cluster.institution import Institution
@@ -153,7 +154,7 @@ def sign(
         say("the state, the members and the old validators are those of this node")
     else:
         say("no node here has the state, so the members and the old validators rest on the genesis hash")
-    say(f"next: send {out} to whoever runs 'p2pledger restart assemble'")
+    say(f"next: send {out} to whoever runs 'p2pledger network restart assemble'")
 
 
 @app.command()
@@ -173,7 +174,7 @@ def assemble(
     plan.require_approved(genesis)
     write_new(out, plan.encode())
     _show(plan, out, risks, as_json)
-    say(f"next: send {out} to everybody; each runs 'p2pledger restart accept'")
+    say(f"next: send {out} to everybody; each runs 'p2pledger network restart accept'")
 
 
 @app.command()
@@ -191,7 +192,7 @@ def accept(
     """Accept a signed restart. From then on, the old chain is refused here.
 
     \b
-    Example: p2pledger restart accept signed.restart --genesis-hash HASH -d alpha
+    Example: p2pledger network restart accept signed.restart --genesis-hash HASH -d alpha
     """
     from p2pledger.cluster import restarting
     from p2pledger.cluster.institution import Institution

@@ -1,4 +1,4 @@
-"""p2pledger storage: show the data that a node retains, and prune it."""
+"""p2pledger node storage: show the data that a node retains, and prune it."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def prune(
     """Delete the old blocks of a stopped node, once. Only an archive can give them back.
 
     \b
-    Example: p2pledger storage prune VENUE-A --keep 100000
+    Example: p2pledger node storage prune VENUE-A --keep 100000
     """
     from p2pledger.primitives.names import suggestion
     from p2pledger.server.disk_usage import usage_of
@@ -100,7 +100,7 @@ def prune_index(
     """Delete old history from the index of a stopped node, with its retired records. Only an archive can rebuild it.
 
     \b
-    Example: p2pledger storage prune-index VENUE-A --keep-days 400
+    Example: p2pledger node storage prune-index VENUE-A --keep-days 400
     """
     from p2pledger.primitives.names import suggestion
     from p2pledger.server.index import pruning

@@ -1,4 +1,4 @@
-"""p2pledger web: serve the explorer and the HTTP API for a node, and issue access tokens."""
+"""p2pledger node web: serve the explorer and the HTTP API for a node, and issue access tokens."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def web(
     It runs beside a node that keeps an index, until Ctrl-C (docs/integrating/http-api.md).
 
     \b
-    Example: p2pledger web --port 8080
+    Example: p2pledger node web --port 8080
     """
     if context.invoked_subcommand:
         return
@@ -96,7 +96,7 @@ def token(
     """Write a token for the HTTP interface of a node. It reads as this member, and signs nothing.
 
     \b
-    Example: p2pledger web token --as broker-1
+    Example: p2pledger node web token --as broker-1
     """
     import time
 

@@ -1,4 +1,4 @@
-"""p2pledger orders: show regulatory orders, and the effect of each regulatory power."""
+"""p2pledger account orders: show regulatory orders, and the effect of each regulatory power."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def orders_table(as_json: JsonOption = False) -> None:
     """Print what each power of an order does to units in each bucket.
 
     \b
-    Example: p2pledger orders table
+    Example: p2pledger account orders table
     """
     from p2pledger.ledger.market.conditions.powers import TABLE, render
 
@@ -56,7 +56,7 @@ def orders_list(
     """List the orders of authority: over whom, by whom, whether they stand, and which release lifted which.
 
     \b
-    Example: p2pledger orders list
+    Example: p2pledger account orders list
     """
     from p2pledger.primitives.responses.views import OrderRecords
 

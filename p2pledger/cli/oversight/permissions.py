@@ -1,4 +1,4 @@
-"""p2pledger permissions: show permissions, and the rule that grants or denies each."""
+"""p2pledger party permissions: show permissions, and the rule that grants or denies each."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def permissions_explain(
     """Say whether somebody may do something, and by which rule. Exit code 1 if not.
 
     \b
-    Example: p2pledger permissions explain --who CSDC --what describe --asset CND100000017@CCDC
+    Example: p2pledger party permissions explain --who CSDC --what describe --asset CND100000017@CCDC
     """
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.notation.operations import operation_kind

@@ -1,4 +1,4 @@
-"""p2pledger venue: show the outcomes of the instructions that venues submitted."""
+"""p2pledger market venue: show the outcomes of the instructions that venues submitted."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def venue_report(
     """Tell a venue what became of its instructions: final, or failed with the code.
 
     \b
-    Example: p2pledger venue report VENUE-A
+    Example: p2pledger market venue report VENUE-A
     """
     from p2pledger.primitives.names import asset_text
 

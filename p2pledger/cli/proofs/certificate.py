@@ -1,4 +1,4 @@
-"""p2pledger certificate: write a finality proof for a block, which anyone can verify offline (simplex)."""
+"""p2pledger proof certificate: write a finality proof for a block, which anyone can verify offline (simplex)."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def certificate(
     """Write a file that proves a block final to whoever knows the genesis.
 
     \b
-    Examples: p2pledger certificate --height 7 --out block-7.final
+    Examples: p2pledger proof certificate --height 7 --out block-7.final
               p2pledger verify --certificate block-7.final
     """
     from p2pledger.cluster.consortium import load_genesis, node_directory, suggestion

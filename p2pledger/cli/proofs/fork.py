@@ -1,4 +1,4 @@
-"""p2pledger fork: show where chains diverged, who signed twice, and which trades are affected."""
+"""p2pledger network fork: show where chains diverged, who signed twice, and which trades are affected."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ def show(
     """Show a node's head, why it follows that chain, and its last reorganisations with the trades that they touched.
 
     \b
-    Examples: p2pledger fork show
-              p2pledger fork show --node VENUE-A --trades
+    Examples: p2pledger network fork show
+              p2pledger network fork show --node VENUE-A --trades
     """
     import trio
 
@@ -118,7 +118,7 @@ def evidence(
     """List the validators that were reported to the ledger for signing twice.
 
     \b
-    Example: p2pledger fork evidence
+    Example: p2pledger network fork evidence
     """
     from dataclasses import replace
 
@@ -153,7 +153,7 @@ def compare(
     Both chains are checked against the genesis of A, and executed again. Exit code 1 if they have forked.
 
     \b
-    Example: p2pledger fork compare p2pledger-cluster/nodes/CCDC p2pledger-cluster/nodes/CSDC
+    Example: p2pledger network fork compare p2pledger-cluster/nodes/CCDC p2pledger-cluster/nodes/CSDC
     """
     from p2pledger.cluster.consortium import load_genesis
     from p2pledger.primitives.errors import InvalidInput
@@ -198,6 +198,6 @@ def _print_fork(found: Divergence) -> None:
         if rows:
             print(f"\n{table(titles, rows, right=('epoch', 'view', 'holds on A', 'holds on B'))}")
     if signers:
-        say("--json has the two statements of each validator, for: p2pledger market report")
+        say("--json has the two statements of each validator, for: p2pledger network validators report")
     else:
         say("these two stores convict nobody")

@@ -1,4 +1,4 @@
-"""p2pledger light: query a node, and verify each response from the genesis on."""
+"""p2pledger proof light: query a node, and verify each response from the genesis on."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def header(
     """Check a header and all changes of validators before it. Exit code 1 if the node lies.
 
     \b
-    Example: p2pledger light header --genesis genesis.bin --node 127.0.0.1:7400 --key broker-1.json
+    Example: p2pledger proof light header --genesis genesis.bin --node 127.0.0.1:7400 --key broker-1.json
     """
     from p2pledger.ledger.finality import validators_of
     from p2pledger.primitives.text.dates import time_text
@@ -87,7 +87,7 @@ def holding(
     """Check what an account holds of an asset. Exit code 1 if the node lies.
 
     \b
-    Example: p2pledger light holding broker-1 CNE100000007@CSDC
+    Example: p2pledger proof light holding broker-1 CNE100000007@CSDC
     """
     from p2pledger.primitives.names import account_named, asset_id
     from p2pledger.primitives.text.dates import time_text

@@ -1,4 +1,4 @@
-"""p2pledger contract agree, service, list and status, and p2pledger portfolio: contracts on the ledger."""
+"""p2pledger contract agree, service, list, status and portfolio: contracts on the ledger."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def service(
 ) -> None:
     """Let the ledger pay a bond's coupons and instalments to its holders, and redeem it, by the terms in a file.
 
-    The issuer and the bond's depository sign. `p2pledger actions ASSET` shows the next payment.
+    The issuer and the bond's depository sign. `p2pledger asset action list ASSET` shows the next payment.
 
     \b
     Example: p2pledger contract service bond.json --asset CND100000017@CSDC --by CCDC --per 100
@@ -234,7 +234,7 @@ def portfolio(
     Contracts that depend on a rate or a price need it by --assume. Those that cannot be added up are named.
 
     \b
-    Example: p2pledger portfolio broker-1 --assume SHIBOR-3M=0.018
+    Example: p2pledger contract portfolio broker-1 --assume SHIBOR-3M=0.018
     """
     from p2pledger.contracts.observed import Observed
     from p2pledger.contracts.sheets import amount_text

@@ -1,4 +1,4 @@
-"""p2pledger credit: show limits and committed positions, and run pre-trade checks. ``p2pledger market`` sets them."""
+"""p2pledger market credit: show limits and committed positions, and run pre-trade checks."""
 
 from __future__ import annotations
 
@@ -19,21 +19,17 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-app = typer.Typer(
-    help="Credit lines, limits and committed positions.",
-    epilog="Change them with p2pledger market set-limit, end-limit, commit-units, reserve-units and release-units.",
-    no_args_is_help=True,
-)
+app = typer.Typer(help="Credit lines, limits and committed positions.", no_args_is_help=True)
 
 _ADVICE: Final = {
-    "ok": "This is advice. For a promise the venue reserves the units: p2pledger market reserve-units",
-    "holding": "The account has too few free units and no credit line: p2pledger market set-limit",
-    "commitment": "Too little is left of what is set aside for the venue: p2pledger market commit-units",
+    "ok": "This is advice. For a promise the venue reserves the units: p2pledger market credit reserve",
+    "holding": "The account has too few free units and no credit line: p2pledger market credit set-limit",
+    "commitment": "Too little is left of what is set aside for the venue: p2pledger market credit commit",
     "credit_line": "Too little is left of the credit line. Settlement frees it, or the broker raises it",
     "venue_limit": "Too little is left of the venue's limit. Settlement frees it, or the venue raises it",
     "restricted": "An order reaches the account or the asset, the member is expelled, or the asset cannot be traded",
-    "not_authorised": "The account has not authorised the venue: p2pledger market authorise-venue or commit-units",
-    "venue_off": "The depository has not switched the venue on for this asset: p2pledger market set-venue",
+    "not_authorised": "The account has not authorised the venue: p2pledger market venue authorise",
+    "venue_off": "The depository has not switched the venue on for this asset: p2pledger market venue enable",
     "unknown": "The account or the asset does not exist",
 }
 
@@ -51,7 +47,7 @@ def show(
     """List the limits and committed positions that a party has or has granted, and how much of them is used.
 
     \b
-    Example: p2pledger credit show broker-1
+    Example: p2pledger market credit show broker-1
     """
     from dataclasses import replace
 
@@ -106,7 +102,7 @@ def check(
     """Check before a trade whether an account can give an amount at a venue. Exit code 1 if it cannot.
 
     \b
-    Example: p2pledger credit check broker-2 CNY@ICBC 10125.50 --venue VENUE-A
+    Example: p2pledger market credit check broker-2 CNY@ICBC 10125.50 --venue VENUE-A
     """
     from p2pledger.cluster.remote import require_asset
     from p2pledger.primitives.names import asset_id, asset_text

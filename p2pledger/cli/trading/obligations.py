@@ -1,4 +1,4 @@
-"""p2pledger obligations: list the open debts of a party, and the debts to it."""
+"""p2pledger market obligation list: list the open debts of a party, and the debts to it."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ def obligations(
 ) -> None:
     """List the open debts of a party, and the debts to it. The ledger collects them from the debtor's free units.
 
-    To end one yourself: p2pledger market pay-obligation, set-off-obligations or write-off-obligation.
+    To end one yourself: p2pledger market obligation pay, set-off or write-off.
 
     \b
-    Example: p2pledger obligations broker-1
+    Example: p2pledger market obligation list broker-1
     """
     from decimal import Decimal
 

@@ -1,4 +1,4 @@
-"""p2pledger penalties: show a market's penalty rates for settlement fails, and the penalties of a party."""
+"""p2pledger market penalties: show a market's penalty rates for settlement fails, and the penalties of a party."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def listed(
     """List the penalties that a party pays and gets, day by day. A venue sees those on its trades.
 
     \b
-    Example: p2pledger penalties list broker-1
+    Example: p2pledger market penalties list broker-1
     """
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
@@ -90,10 +90,10 @@ def rules(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show a market's penalty rates, retries and buy-in day. `p2pledger market set-fail-rules` sets them.
+    """Show a market's penalty rates, retries and buy-in day. `p2pledger market penalties set-rules` sets them.
 
     \b
-    Example: p2pledger penalties rules XETRA
+    Example: p2pledger market penalties rules XETRA
     """
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.notation.operations import value_of

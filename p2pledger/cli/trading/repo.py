@@ -1,4 +1,4 @@
-"""p2pledger repo: show repos and pledges. The commands that change them are under ``market``."""
+"""p2pledger repo list and show: repos and pledges, their margin and the amounts owed."""
 
 from __future__ import annotations
 
@@ -29,12 +29,7 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-app = typer.Typer(
-    help="Show repos and pledges, their margin and what is owed.",
-    no_args_is_help=True,
-    epilog="Begin with `p2pledger market agree-repo-terms` and `market open-repo`. docs/market/repos.md "
-    "lists all events.",
-)
+app = typer.Typer(help="Show repos and pledges.", no_args_is_help=True)
 
 
 @app.command("list")

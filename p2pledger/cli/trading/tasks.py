@@ -1,4 +1,4 @@
-"""p2pledger tasks and breaks: list the pending tasks of a party, and reconciliation breaks between registers."""
+"""List the pending tasks of a party, and reconciliation breaks between registers."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def tasks(
     """Show what waits for a party, the most urgent first: to be covered, affirmed, let go, cancelled, paid, explained.
 
     \b
-    Example: p2pledger tasks broker-2
+    Example: p2pledger party tasks broker-2
     """
     answer, names = read_view(
         directory, node, lambda client, names: client.tasks(account_named_by(names, who)), reader, at=at
@@ -64,11 +64,11 @@ def tasks(
     if any(line.what == "sign_draft" for line in lines):
         say("'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it")
     if any(line.what == "check_recovery" for line in lines):
-        say("'p2pledger recovery show ID' shows the new keys or guardians")
+        say("'p2pledger account recovery show ID' shows the new keys or guardians")
     if any(line.what == "retry_task" for line in lines):
-        say("'p2pledger parked WHO' lists the parked tasks, and 'p2pledger market retry-task' runs one again")
+        say("'p2pledger party parked WHO' lists the parked tasks, and 'p2pledger party retry-task' runs one again")
     if any(line.what == "affirm" for line in lines):
-        say("'p2pledger instruction show ID' shows the legs and the digest that 'p2pledger market affirm --legs' takes")
+        say("'p2pledger instruction show ID' shows the legs, and their digest for 'instruction affirm --legs'")
     say(f"{counted(len(lines), 'task')} for {who} at height {answer.height}, {time_text(answer.statement.time_ms)}")
 
 
@@ -86,7 +86,7 @@ def breaks(
     """List the mirrors that do not hold what their registers outside the ledger do, by their last reconciliation.
 
     \b
-    Example: p2pledger breaks
+    Example: p2pledger asset link breaks
     """
     from p2pledger.primitives.names import asset_id
 
