@@ -54,7 +54,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.ledger.books import Books, Readable, is_reported, read_row
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.elections.ranking import candidates, rank_next
+from p2pledger.ledger.elections.ranking import candidates, is_ranking, rank_next
 from p2pledger.ledger.tables import Table, engine_key
 from p2pledger.primitives.chain.blocks import MAX_PROOF_BYTES, Header
 from p2pledger.primitives.chain.genesis import Genesis
@@ -287,6 +287,9 @@ def _elected(state: Readable, records: Sequence[Delegate], count: int) -> tuple[
     """The keys, in order, of those who serve next, after an epoch with these records."""
     last = set(suspended(records))
     books = Books(state)
+    if records and is_ranking(books):
+        kept = [delegate.key for delegate in records if not is_reported(state, delegate.key)]
+        return tuple(sorted(kept or (delegate.key for delegate in records)))
     best = sorted(islice(candidates(books), count + len(last)), key=lambda key: key in last)[:count]
     if not records or not best:
         return tuple(sorted(best)) or tuple(sorted(delegate.key for delegate in records))

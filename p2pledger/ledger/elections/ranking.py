@@ -1,8 +1,8 @@
 """The candidates of dpos in the order of their stakes, so that an election reads only the first (rules version 5).
 
 Anybody can put a stake behind a new key, so the candidates are not limited. The ranking repeats STAKED without the keys
-that are on record in EVIDENCE. The first blocks under these rules build it a page at a time. Until it is complete an
-election reads STAKED, with the same result.
+that are on record in EVIDENCE. The first blocks under these rules build it a page at a time. An election meanwhile
+keeps the delegates. Each change of a stake ranks one more key, so that new stakes cannot keep the ranking unfinished.
 """
 
 from __future__ import annotations
@@ -48,20 +48,31 @@ def _rank_key(key: bytes, amount: int) -> bytes:
 def rerank(books: Books, key: bytes, before: int) -> None:
     """Update the ranking, if there is one, after a change of a key's stake or record. ``before``: its earlier stake."""
     if books.row(Ranking, _RANKING) is not None:
-        books.put(Ranked, _rank_key(key, before), None)
-        if (amount := books.staked(key).amount) and not books.is_reported(key):
-            books.put(Ranked, _rank_key(key, amount), Ranked())
+        _rank(books, key, before)
+        rank_next(books, 1)
 
 
-def rank_next(books: Books) -> None:
-    """Rank the next page of keys, unless the ranking is complete."""
+def _rank(books: Books, key: bytes, before: int) -> None:
+    books.put(Ranked, _rank_key(key, before), None)
+    if (amount := books.staked(key).amount) and not books.is_reported(key):
+        books.put(Ranked, _rank_key(key, amount), Ranked())
+
+
+def rank_next(books: Books, count: int = 0) -> None:
+    """Rank the next ``count`` keys, by default a page, unless the ranking is complete."""
+    count = count or KEY_PAGE
     row = books.row(Ranking, _RANKING) or Ranking()
     if row.is_complete:
         return
-    page = list(islice(books.rows(Staked, after=row.after or None), KEY_PAGE))
-    books.put(Ranking, _RANKING, Ranking(page[-1][0]) if len(page) == KEY_PAGE else Ranking(is_complete=True))
+    page = list(islice(books.rows(Staked, after=row.after or None), count))
+    books.put(Ranking, _RANKING, Ranking(page[-1][0]) if len(page) == count else Ranking(is_complete=True))
     for key, staked in page:
-        rerank(books, key, staked.amount)
+        _rank(books, key, staked.amount)
+
+
+def is_ranking(books: Books) -> bool:
+    """Return whether the ranking is begun and not complete."""
+    return (row := books.row(Ranking, _RANKING)) is not None and not row.is_complete
 
 
 def candidates(books: Books) -> Iterator[bytes]:

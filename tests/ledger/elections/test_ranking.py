@@ -19,8 +19,7 @@ def stake(number: int, candidate: int, amount: int) -> tx.Stake:
     return tx.Stake(ALICE, amount, number.to_bytes(16, "big"), sha256(b"%d" % candidate).digest())
 
 
-def test_an_upgraded_network_elects_the_same_delegates(monkeypatch) -> None:
-    monkeypatch.setattr(ranking, "KEY_PAGE", 1)
+def test_an_upgraded_network_elects_the_same_delegates() -> None:
     old, new = chains = [Chain(network("dpos", delegates=4, epoch_rounds=1), rules_version=4) for _ in range(2)]
     chance, made, served = random.Random(1), [], set()
     for number in range(100, 170):
@@ -38,6 +37,28 @@ def test_an_upgraded_network_elects_the_same_delegates(monkeypatch) -> None:
     assert len(served) > 6
     assert Books(new.version).row(Ranking, Ranking.key()).is_complete
     assert not [*Books(old.version).rows(Ranked)]
+
+
+def test_an_election_keeps_the_delegates_until_the_ranking_is_built(monkeypatch) -> None:
+    """Stakes behind new keys just beyond the cursor do not delay that."""
+    monkeypatch.setattr(ranking, "KEY_PAGE", 2)
+    chain = Chain(network("dpos", delegates=4, epoch_rounds=1), rules_version=4)
+    assert set(chain.titles(*(chain.signed(stake(99 + at, at, 1), "alice") for at in range(20)))) == {"ok"}
+    chain.rules_version = 5
+    chain.block()
+    before = {each.key for each in Schedule.read(chain.version, chain.spec.parameters).delegates}
+    for number in range(12):
+        row = Books(chain.version).row(Ranking, Ranking.key())
+        if row.is_complete:
+            break
+        state = Metered(chain.version)
+        assert set(Schedule.read(state, chain.spec.parameters).serving(chain.slot + 8)) == before
+        assert state.rows < 20
+        keys = [(int.from_bytes(row.after) + at).to_bytes(32) for at in (1, 2, 3)]
+        stakes = [tx.Stake(ALICE, 1, bytes((1, number, at)).ljust(16), key) for at, key in enumerate(keys)]
+        assert set(chain.titles(*(chain.signed(each, "alice") for each in stakes))) == {"ok"}
+        assert check_ranking(chain.version) == []
+    assert Books(chain.version).row(Ranking, Ranking.key()).is_complete
 
 
 def test_an_election_reads_as_many_rows_among_many_candidates() -> None:
