@@ -138,8 +138,9 @@ def test_a_wholly_unfunded_action_is_owed_in_full_also_beyond_64_bits() -> None:
     assert owed_by_issuer(world) == {ALICE: 1_000 * U64_MAX, BOB: 1_000 * U64_MAX}
 
 
-def test_an_omnibus_account_and_its_customer_are_owed_in_full_also_beyond_64_bits() -> None:
-    world = founded()
+@pytest.mark.parametrize("budget", [1, 1_000])
+def test_an_omnibus_account_and_its_customer_are_owed_in_full_also_beyond_64_bits(budget: int) -> None:
+    world = founded(due_per_block=budget)
     pool = omnibus(world)
     world.do([Transfer(ALICE, pool, BOND, 500), Allocate(pool, b"", DAVE, BOND, 200)], "alice", "broker")
     announced(world, per=1, amount=U64_MAX)

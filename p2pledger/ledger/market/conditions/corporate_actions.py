@@ -167,7 +167,8 @@ class Entitled(PartRow):
     At first these are the units that it held when the record day ended; market claims pass on both.
 
     Under the first 16 bytes of a ``customer`` as well: his share of these units. ``for_customers`` is what all
-    customers of an account get of its money.
+    customers of an account get of its money. It stops at 64 bits; ``wide_for_customers`` then gets the exact sum, in
+    big-endian bytes, before the payment.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -177,6 +178,7 @@ class Entitled(PartRow):
     got: int = 0
     customer: Annotated[bytes, since(4)] = b""
     for_customers: Annotated[int, since(4)] = 0
+    wide_for_customers: Annotated[bytes, since(5)] = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -372,7 +372,7 @@ def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
         return _redeem(books, place, reference, row)
     next_ones = _next_entitled(books, place, reference, row)
     for key, entitled in next_ones:
-        amount = _entitlement(books, row.terms, key, entitled, is_exact=bool(row.total))
+        amount = _entitlement(row.terms, entitled, is_exact=bool(row.total))
         books.put(Entitled, key, replace(entitled, got=min(amount + entitled.for_customers, U64_MAX)))
         row = pay_out(books, place, reference, row, key[33:65], entitled.customer, amount)
     row = replace(row, holders=row.holders - len(next_ones))
@@ -392,7 +392,7 @@ def _next_entitled(
     return list(islice(books.rows(Entitled, Entitled.prefix(identifier), after), _piece(place)))
 
 
-def _entitlement(books: Books, terms: AnnounceAction, key: bytes, entitled: Entitled, *, is_exact: bool) -> int:
+def _entitlement(terms: AnnounceAction, entitled: Entitled, *, is_exact: bool) -> int:
     """Return the amount due to a customer, or to an account for itself. Only an exact one may exceed 64 bits."""
     if not is_exact:
         if entitled.customer:
@@ -401,10 +401,21 @@ def _entitlement(books: Books, terms: AnnounceAction, key: bytes, entitled: Enti
     rounded_down = replace(terms, rounding=Rounding.DOWN)
     if entitled.customer:
         return payable(rounded_down, entitled.units)
-    for_customers = entitled.for_customers
-    if for_customers == U64_MAX:  # More money than can exist: the stored sum has stopped there.
-        for_customers = sum(payable(rounded_down, each.units) for _, each in books.rows(Entitled, key[:65], key))
-    return payable(terms, entitled.units) - for_customers
+    return payable(terms, entitled.units) - (int.from_bytes(entitled.wide_for_customers) or entitled.for_customers)
+
+
+def _count_in(books: Books, identifier: bytes, terms: AnnounceAction, key: bytes, entitled: Entitled) -> int:
+    """Return a row's part of the exact total. Add up the customers of an account whose sum has stopped at 64 bits."""
+    account_key = Entitled.key(identifier, key[33:65])
+    account = books.row(Entitled, account_key)
+    amount = _entitlement(terms, entitled, is_exact=True)
+    if account is None or account.for_customers < U64_MAX:
+        return amount
+    if not entitled.customer:
+        return payable(terms, entitled.units)
+    wide = big_bytes(int.from_bytes(account.wide_for_customers) + amount)
+    books.put(Entitled, account_key, replace(account, wide_for_customers=wide))
+    return 0
 
 
 def _add_up(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> ActionRow:
@@ -418,7 +429,7 @@ def _add_up(books: Books, place: BlockContext, identifier: bytes, row: ActionRow
     elif total == U64_MAX:
         batch = _next_entitled(books, place, identifier, row)
         total = int.from_bytes(row.served, "big") + sum(
-            _entitlement(books, row.terms, key, each, is_exact=True) for key, each in batch
+            _count_in(books, identifier, row.terms, key, each) for key, each in batch
         )
         if len(batch) == _piece(place):
             return replace(row, served=big_bytes(total), paid_to=batch[-1][0][33:])
