@@ -67,6 +67,11 @@ def positions(
                     reason.removeprefix("; "),
                 )
             )
+        holding = who_text(names, line.account), asset_text(line.asset)
+        for each in line.held:
+            if each.bucket != "free" and not each.reference:
+                reason = f"{amount_text(each.amount, line.decimals)} of the above under order {each.order.hex()[:8]}"
+                rows.append((*holding, each.bucket, "", reason))
     print(table(("account", "asset", "bucket", "amount", "for"), rows, right=("amount",)))
     say(f"{who} at height {answer.height}")
 

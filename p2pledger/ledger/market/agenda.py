@@ -34,6 +34,7 @@ from p2pledger.ledger.market.features.corporate_actions.record_dates import (
 )
 from p2pledger.ledger.market.features.faults.parties import parties_of
 from p2pledger.ledger.market.features.governance import progress
+from p2pledger.ledger.market.features.orders.sums import begin_summing
 from p2pledger.ledger.market.features.settlement.agreement import schedule_reindexing
 from p2pledger.ledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.ledger.market.holdings.due import DueItem, Parked, next_due_ms, park
@@ -87,6 +88,7 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
     run.open_block()
     books = Books(branch)
     schedule_reindexing(books, place)
+    begin_summing(books, place)  # For orders of an earlier rules version.
     books.post(branch)
     budget = place.spec.parameters.due_per_block
     spent = 0

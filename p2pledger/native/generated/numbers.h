@@ -242,6 +242,7 @@ enum {
     DUE_MERGE_HOLDER = 63,
     DUE_FLAG_ASSETS = 64,
     DUE_SEIZE_SHARES = 74,
+    DUE_SUM_BUCKETS = 83,
 };
 
 /* The kind of the rows of parked tasks. */

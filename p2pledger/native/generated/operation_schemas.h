@@ -740,7 +740,27 @@ static const struct field FIELDS_80_0[] = {
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
 };
-static const struct schema SCHEMAS_80[] = {{FIELDS_80_0, 1, 15, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_80_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 4},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 5},
+        {FIELD_NUMBER, 0, 0, 4},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_LIST, 1, 0, 256},
+        {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_80[] = {{FIELDS_80_0, 1, 15, 0}, {FIELDS_80_1, 5, 16, 1}, {NULL, 0, 0, 0}};
 
 /* appeal */
 static const struct field FIELDS_81_0[] = {

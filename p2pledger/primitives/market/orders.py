@@ -15,7 +15,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, up_to, within, zero_is
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, up_to, within, zero_is
 
 __all__ = ["ORDER_OPERATIONS", "Appeal", "Order", "Power"]
 
@@ -67,6 +67,8 @@ class Order(Operation):
     """Who gets what is taken."""
     lifts: Annotated[Reference, OPTIONAL] = b""
     """The order that a release lifts."""
+    only: Annotated[tuple[Reference, ...], within(0, 256), since(5)] = ()
+    """Limits a seizure to these locks (by controller) and encumbrances (by identifier) of one holding."""
 
     @property
     def id(self) -> bytes:

@@ -10,8 +10,9 @@ from p2pledger.ledger.market.conditions import held, orders
 from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiaries_of, beneficiary_key
 from p2pledger.ledger.market.conditions.omnibus import Seizing
 from p2pledger.ledger.market.features.corporate_actions import record_dates
-from p2pledger.ledger.market.features.orders import limits, shares
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.ledger.market.features.orders import limits, shares, sums
+from p2pledger.ledger.market.holdings import prior_rights
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.tables import NOBODY, Holding, Lock
 from p2pledger.primitives.chain.transactions import Issue, Release, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockUnits
@@ -27,6 +28,7 @@ from tests.ledger.market.netting import house
 from tests.ledger.market.test_bounded import editing, steps, with_pool  # noqa: F401
 from tests.ledger.market.test_escrow import opening
 from tests.ledger.market.test_order_holds import ACCOUNTS, with_holdings, with_orders
+from tests.ledger.market.test_powers import scene_of
 from tests.ledger.market.trading import TODAY, at
 from tests.ledger.market.walk.episodes import POOL
 from tests.ledger.market.walk.room import SeededDice
@@ -181,6 +183,97 @@ def test_many_locks_do_not_block_a_regulator(monkeypatch):
     assert world.holding("csdc", BOND) == Holding(1_000, 600)
 
 
+@pytest.mark.parametrize("power", [Power.CLAWBACK, Power.FORCED_TRANSFER])
+def test_a_seizure_reaches_a_named_lock_behind_any_number_of_others(monkeypatch, power):
+    monkeypatch.setattr(limits, "MAX_READS", 300)
+    world = with_locks(600)
+    world.do(LockUnits(ALICE, BOND, 900, BOB), "alice")
+    terms = {"power": power, "account": ALICE, "asset": BOND, "target": CSDC}
+    world.refuse("order_too_wide", by_authority(**terms), *REGULATORS)
+    world.do(by_authority(**terms, only=(BOB,)), *REGULATORS)
+    world.do(Release(ALICE if power is Power.CLAWBACK else CSDC, BOND, 900, BOB), "bob")
+    assert (world.holding("csdc", BOND), world.holding("alice", BOND)) == (Holding(900, 0), Holding(100, 600))
+
+
+def test_named_locks_are_seized_or_refused_by_name():
+    world = founded()
+    world.do(LockUnits(ALICE, BOND, 50, BOB), "alice")
+    for reason, rule, order in [
+        ("order_short", f"no units under {CAROL.hex()[:16]}", seizure(ALICE, 10, only=(BOB, CAROL))),
+        ("order_short", f"no units under {BOB.hex()[:16]}", seizure(ALICE, 10, only=(BOB,), consumes=(Bucket.FREE,))),
+        ("order_short", "", seizure(ALICE, 51, only=(BOB,))),
+        ("bad_order", "a lock or encumbrance twice", seizure(ALICE, 10, only=(BOB, BOB))),
+        ("bad_order", "only a seizure names locks and encumbrances", partial(10, only=(BOB,))),
+    ]:
+        world.refuse(reason, order, *REGULATORS, rule=rule)
+    world.refuse("bad_order", seizure(ALICE, 10, only=(BOB,), catches_later=True), *REGULATORS)
+    world.refuse("bad_order", seizure(b"", 10, party=ALICE, only=(BOB,)), *REGULATORS)
+    world.do(seizure(ALICE, 10, only=(BOB,)), *REGULATORS)
+    assert world.holding("csdc", BOND) == Holding(0, 10)
+
+
+def holds_in_view(world):
+    return [(each.spot, each.amount) for each in held.holds_on(world.books, world.place, BOND, ALICE)]
+
+
+@pytest.mark.parametrize("page", [1, 1_024])
+def test_a_freeze_does_not_rest_on_unread_pledged_units(monkeypatch, page):
+    monkeypatch.setattr(held, "MAX_SPOTS", 1)
+    monkeypatch.setattr(sums, "ENCUMBRANCE_PAGE", page)
+    scene = scene_of(Bucket.PLEDGED)
+    world, pledged = scene.world, scene.in_spot()
+    world.do(Issue(BOND, ALICE, 11 - world.free("alice", BOND)), "issuer")
+    world.do([LockUnits(ALICE, BOND, 1, BOB), escrow := opening(10, after_height=1)], "alice")
+    world.do(partial(11 + pledged // 2), *REGULATORS)
+    assert prior_rights.are_summed(world.books) == (page > 1)
+    world.refuse("order_stops", FulfilEscrow(escrow.id), "bob")
+    assert prior_rights.are_summed(world.books)
+    rest = [(held.UNREAD_SPOT, 10), (Spot(Bucket.PLEDGED, NOBODY), pledged // 2)]
+    assert holds_in_view(world) == [(Spot(Bucket.LOCKED, BOB), 1), *rest]
+    assert scene.use()
+    assert not [*world.books.rows(prior_rights.BucketSum)]
+
+
+def test_unread_escrows_leave_until_the_rest_is_needed(monkeypatch):
+    monkeypatch.setattr(held, "MAX_SPOTS", 1)
+    world = founded()
+    escrows = [opening(333, salt, after_height=1) for salt in range(3)]
+    world.do([LockUnits(ALICE, BOND, 1, BOB), *escrows], "alice")
+    world.do(partial(301), *REGULATORS)
+    assert holds_in_view(world) == [(Spot(Bucket.LOCKED, BOB), 1), (held.UNREAD_SPOT, 300)]
+    answers = [world.judged(FulfilEscrow(each.id), "bob")[0] for each in escrows]
+    assert answers == ["ok", "ok", "order_stops"]
+
+
+def test_the_list_of_holds_agrees_with_the_guard_and_keeps_as_much_in_place(monkeypatch):
+    """Against the evaluation without a limit: the limit moves no hold into paid-in or pledged units."""
+    world, summed = founded(), prior_rights.SUMMED_BUCKETS
+    for seed in range(300):
+        dice = random.Random(seed)
+        books = with_holdings(world, dice)
+        if seed % 4:
+            books.put(prior_rights.Summed, prior_rights.Summed.key(), prior_rights.Summed())
+            sums.sum_buckets(books, world.place, bytes(32))
+        order = by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=dice.randint(1, 40))
+        row = orders.OrderRow(order.power, *[ALICE] * 2, b"", ALICE, BOND, 0, bytes(32), 0, 0, 0, 0, (), True, b"", b"")
+        books.put(orders.OrderRow, order.id, row)
+        books.put(orders.OrderOver, orders.over_key(ALICE, BOND, order.id), orders.OrderOver(holds=order.quantity))
+        monkeypatch.setattr(held, "MAX_SPOTS", 99)
+        exact = held.holds_on(books, world.place, BOND, ALICE)
+        monkeypatch.setattr(held, "MAX_SPOTS", dice.randint(1, 2))
+        listed = held.holds_on(books, world.place, BOND, ALICE)
+        assert sum(each.amount for each in listed) == sum(each.amount for each in exact), seed
+        for each in listed:
+            if each.spot.reference != NOBODY:
+                assert held.holds_on(books, world.place, BOND, ALICE, each.spot) == [each], seed
+        safe = sum(each.amount for each in exact if each.spot.bucket not in (*summed, Bucket.COMMITTED))
+        spots = orders.spots_of(books, BOND, ALICE)
+        for spot, amount in spots:
+            if spot.bucket in (Bucket.SETTLING, Bucket.ESCROWED, Bucket.PENDING):
+                stays = sum(each.amount for each in held.holds_on(books, world.place, BOND, ALICE, spot))
+                assert sum(units for each, units in spots if each.bucket not in summed) - amount + stays >= safe, seed
+
+
 def test_a_freeze_is_not_clipped_by_unread_locks():
     world = with_locks(600)
     world.refuse("order_too_wide", partial(1_500, consumes=(Bucket.LOCKED, Bucket.FREE)), *REGULATORS)
@@ -204,6 +297,8 @@ def test_a_limit_on_spots_frees_no_unit_that_the_holding_needs(monkeypatch):
         dice = random.Random(seed)
         books = with_holdings(world, dice)
         with_orders(books, dice)
+        books.put(prior_rights.Summed, prior_rights.Summed.key(), prior_rights.Summed())
+        sums.sum_buckets(books, world.place, bytes(32))
         for owner in ACCOUNTS:
             over = [books.row(orders.OrderRow, each) for each in orders.orders_over(books, BOND, owner)]
             names_buckets = any(set(each.consumes) - {Bucket.FREE} and not each.takes for each in over)
@@ -261,4 +356,7 @@ def walk_with_seizures(seed, count):
 @pytest.mark.slow
 def test_the_walk_mixes_unfinished_seizures_and_unread_locks_with_everything(short_pages, monkeypatch):
     monkeypatch.setattr(held, "MAX_SPOTS", 1)
-    assert walk_with_seizures(28, 300).worked["seize_shares"]
+    monkeypatch.setattr(sums, "ENCUMBRANCE_PAGE", 1)
+    worked = walk_with_seizures(28, 300).worked
+    assert worked["seize_shares"]
+    assert worked["sum_buckets"]

@@ -34,7 +34,7 @@ def with_holdings(world: World, dice: random.Random) -> Books:
             books.put(PartyAccount, ALICE + each, PartyAccount())
         encumbered = 0
         for number in range(dice.randrange(6)):
-            amount, reference, bucket = dice.randint(1, 9), bytes([number]) * 32, dice.choice(list(Bucket)[1:])
+            amount, reference, bucket = dice.randint(1, 9), bytes([1 + number]) * 32, dice.choice(list(Bucket)[1:])
             encumbered += amount
             if bucket is Bucket.LOCKED:
                 books.put_lock(BOND, each, reference, Lock(amount))

@@ -13,9 +13,10 @@ it names. Therefore:
 The table in ``powers.py`` decides, by bucket, whether a held unit may leave its spot.
 
 A holder can have any number of locks and encumbrances. From rules version 5 on, one evaluation reads ``MAX_SPOTS`` of
-them and the spot in question. The other units count as one last lock, so the quantity stays in the holding, unless a
-prior right takes it. If an order names encumbered buckets, it may need these very units: then no order counts them, and
-each holds more elsewhere, never less.
+them and the spot in question. The unread units are interchangeable: the paid-in and pledged ones count as one last spot
+of their bucket (``holdings/prior_rights.py``), and the others as one last lock. A spot can therefore leave only while
+other units cover the order at least as well. If an order names encumbered buckets, or the sums are not complete yet,
+the bucket of the unread units is unknown: then no order counts them, and each holds more elsewhere, never less.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ from p2pledger.ledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, O
 from p2pledger.ledger.market.conditions.parties import accounts_of, party_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in, encumbrances_of, locked_by
+from p2pledger.ledger.market.holdings.prior_rights import SUMMED_BUCKETS, are_summed, bucket_sum
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag
 from p2pledger.primitives.chain.versions import Gate
@@ -42,7 +44,8 @@ from p2pledger.primitives.reasons import Reason
 __all__ = ["Held", "holds_on"]
 
 MAX_SPOTS: Final = 256
-_UNREAD_SPOT: Final = Spot(Bucket.LOCKED, NOBODY)
+UNREAD_SPOT: Final = Spot(Bucket.LOCKED, NOBODY)
+"""Stands for the locks and encumbrances beyond the limit, except the paid-in and pledged units."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,8 +85,8 @@ class _Spots:
     def __init__(self, books: Books, asset: bytes, limit: int | None, asked: tuple[bytes, Spot] | None) -> None:
         self._books, self._asset, self._limit, self._asked = books, asset, limit, asked
         self._read: dict[bytes, dict[Bucket, list[tuple[Spot, int]]]] = {}
-        self.unread: dict[bytes, int] = {}
-        """By account: the encumbered units beyond the limit."""
+        self.unread: dict[bytes, dict[Spot, int]] = {}
+        """By account: the encumbered units beyond the limit, in spots with a reference of zeros."""
 
     def reached(self, account: bytes, bucket: Bucket, *, counts_unread: bool) -> list[tuple[Spot, int]]:
         """Return the spots of a bucket by reference, with their amounts."""
@@ -93,8 +96,8 @@ class _Spots:
         if account not in self._read:
             self._read[account] = self._look(account)
         spots = self._read[account].get(bucket, [])
-        if bucket is Bucket.LOCKED and counts_unread and account in self.unread:
-            return [*spots, (_UNREAD_SPOT, self.unread[account])]
+        if counts_unread and account in self.unread:
+            return [*spots, *(each for each in self.unread[account].items() if each[0].bucket is bucket)]
         return spots
 
     def _look(self, account: bytes) -> dict[Bucket, list[tuple[Spot, int]]]:
@@ -107,11 +110,16 @@ class _Spots:
             self._limit -= len(spots)
         if self._asked is not None and self._asked[0] == account and self._asked[1] != FREE_SPOT:
             spots.setdefault(self._asked[1], amount_in(books, asset, account, self._asked[1]))
-        if unread := locked - sum(spots.values()):
-            self.unread[account] = unread
         by_bucket: dict[Bucket, list[tuple[Spot, int]]] = {}
         for spot, amount in spots.items():
             by_bucket.setdefault(spot.bucket, []).append((spot, amount))
+        if rest := locked - sum(spots.values()):
+            summed = {
+                Spot(bucket, NOBODY): bucket_sum(books, asset, account, bucket)
+                - sum(amount for _, amount in by_bucket.get(bucket, ()))
+                for bucket in (SUMMED_BUCKETS if are_summed(books) else ())
+            }
+            self.unread[account] = {UNREAD_SPOT: rest - sum(summed.values()), **summed}
         return by_bucket
 
 
@@ -125,13 +133,23 @@ def _spot_limit(place: BlockContext) -> int | None:
 
 
 def holds_on(books: Books, place: BlockContext, asset: bytes, account: bytes, only: Spot | None = None) -> list[Held]:
-    """The units of a holding that orders hold at this time, spot by spot in the order in which orders were served.
+    """Return the units of a holding that orders hold now, spot by spot in the sequence in which orders are served.
 
-    With ``only`` those in this spot. Without it every spot may be read, so that is for views, not for rules.
+    ``only`` limits the answer to one spot. Without it every spot may be read, so that is for views, not for rules.
     """
     asked = None if only is None else (account, only)
-    spots = _Spots(books, asset, None if only is None else _spot_limit(place), asked)
+    is_unlimited = only is None and _has_only_full_freezes(books, place, asset, account)
+    spots = _Spots(books, asset, None if is_unlimited else _spot_limit(place), asked)
     return [held for each, held in _serve(books, place, asset, [account], spots, asked) if each == account]
+
+
+def _has_only_full_freezes(books: Books, place: BlockContext, asset: bytes, account: bytes) -> bool:
+    """Return whether each order holds all units of its buckets, so that the limit on spots changes no answer."""
+    total, holds = (
+        books.holding(asset, account).total,
+        _holds(books, place, rows_over(books, asset, account), (account,)),
+    )
+    return all(hold.quantity == EVERYTHING and hold.base >= total for hold in holds)
 
 
 def parts_to_hold(
@@ -195,7 +213,7 @@ def _serve(
         return part
 
     holds = sorted(_holds(books, place, over, tuple(accounts)), key=lambda hold: hold.turn)
-    counts_unread = not any(_names_encumbrances(hold.order) for hold in holds)
+    counts_unread = are_summed(books) and not any(_names_encumbrances(hold.order) for hold in holds)
     for hold in holds:
         if left_asked == 0:
             break
@@ -223,6 +241,11 @@ def _serve(
                 wanted -= hold_in(hold, each, spot, amount, wanted, TABLE[bucket, power])
                 if not wanted or left_asked == 0:
                     break
+        if asked is None and not counts_unread and any(bucket is not Bucket.FREE for bucket in buckets):
+            # The order stops each unread spot that is asked about. A list of all holds shows the rest of it there.
+            for each in hold.accounts:
+                for spot, amount in spots.unread.get(each, {}).items():
+                    wanted -= hold_in(hold, each, spot, amount, wanted, TABLE[spot.bucket, power])
     return result
 
 

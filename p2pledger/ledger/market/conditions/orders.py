@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import TYPE_CHECKING, ClassVar, Final, Self
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final, Self
 
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
@@ -39,6 +39,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
 
 __all__ = [
     "EVERYTHING",
@@ -139,6 +140,7 @@ class OrderRow(TableRow):
     over: tuple[tuple[bytes, bytes], ...] = ()
     effects: tuple[Effect, ...] = ()
     appeals: tuple[AppealRow, ...] = ()
+    only: Annotated[tuple[bytes, ...], since(5)] = ()
 
     @property
     def buckets(self) -> tuple[Bucket, ...]:

@@ -58,21 +58,21 @@ class Fact:
 
 FACTS: Final[Mapping[Bucket, Fact]] = MappingProxyType(
     {
-        Bucket.FREE: Fact("at the account's disposal", "account", "account", "account", "nobody needs to"),
+        Bucket.FREE: Fact("at the account's disposal", "account", "account", "account", "not applicable"),
         Bucket.LOCKED: Fact("put under a controller", "account", "account", "account", "the controller"),
         Bucket.SETTLING: Fact(
             "reserved by a locked instruction",
             "account, until the instruction settles",
             "account",
             "account",
-            "the instruction: its settlement, or an order of authority",
+            "the instruction: its settlement, or a regulatory order",
         ),
         Bucket.ESCROWED: Fact(
             "in an escrow or a standing offer",
             "account, until the condition is met or the offer is taken",
             "account",
             "account",
-            "the escrow's condition or expiry; who made the offer",
+            "the escrow's condition or expiry; the maker of the offer",
         ),
         Bucket.PENDING: Fact(
             "in a payment that waits for reserves",
@@ -82,25 +82,25 @@ FACTS: Final[Mapping[Bucket, Fact]] = MappingProxyType(
             "the payment: made, cancelled by the payer, or expired",
         ),
         Bucket.PAID_IN: Fact(
-            "paid in by an issuer for the holders of an asset, or by a net debtor for a cycle",
+            "paid in for a corporate action or a netting cycle",
             "account, until it is paid out",
             "account",
             "account",
             "the corporate action: paid, or withdrawn; the cycle",
         ),
         Bucket.PLEDGED: Fact(
-            "pledged for what the holder owes under a contract",
-            "account, until he defaults",
+            "collateral for the holder's debts",
+            "account, until it defaults",
             "account",
             "account",
-            "the contract: its end, a default, or who is secured",
+            "the contract: its end, a default, or the secured party",
         ),
         Bucket.COMMITTED: Fact(
             "set aside for a venue",
             "account, until a trade of the venue settles",
             "account",
             "account",
-            "the holder what is unused, the venue what it has reserved; the end of the day",
+            "the holder if unused, the venue if reserved; the end of the day",
         ),
     }
 )

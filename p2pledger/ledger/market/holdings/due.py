@@ -62,6 +62,7 @@ class DueKind(IntEnum):
     MERGE_HOLDER = 63
     FLAG_ASSETS = 64
     SEIZE_SHARES = 74
+    SUM_BUCKETS = 83
 
 
 @dataclass(frozen=True, slots=True)

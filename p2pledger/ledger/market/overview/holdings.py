@@ -18,7 +18,7 @@ from p2pledger.ledger.market.conditions.custody import (
     is_omnibus,
     look_through,
 )
-from p2pledger.ledger.market.conditions.held import holds_on
+from p2pledger.ledger.market.conditions.held import UNREAD_SPOT, Held, holds_on
 from p2pledger.ledger.market.conditions.instruments import is_mirror
 from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.conditions.parties import holder_of
@@ -91,14 +91,18 @@ def _position_lines(read: Reading, subject: bytes, after: bytes) -> Iterator[Pos
                 line.holding.total,
                 tuple(buckets),
                 orders_over(read.books, line.asset, account),
-                tuple(
-                    HeldLine(each.order, each.spot.bucket.name.lower(), each.spot.reference, each.amount,
-                             each.outcome.words)
-                    for each in held
-                ),
-            )  # fmt: skip
+                tuple(map(_held_line, held)),
+            )
     if not has_lines:
         read.scope.require("the positions of", accounts[:1])
+
+
+def _held_line(held: Held) -> HeldLine:
+    """Units beyond the limit on spots are held as a sum, and have no reference."""
+    if held.spot == UNREAD_SPOT:
+        return HeldLine(held.order, "encumbered", b"", held.amount, "as in the bucket of each unit")
+    reference = held.spot.reference if any(held.spot.reference) else b""
+    return HeldLine(held.order, held.spot.bucket.name.lower(), reference, held.amount, held.outcome.words)
 
 
 def investor(read: Reading, fields: Fields) -> Investor:

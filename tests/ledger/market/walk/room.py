@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import hashlib
 import random
+import zlib
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -970,7 +971,10 @@ class Room:
             }  # fmt: skip
         if self.one_in(15):
             terms.pop("asset", None)
-        return orders.Order(authority, approver, self.salt(), power, **terms)
+        salt = self.salt()
+        if self.stage.rules_version >= 5 and "target" in terms and zlib.crc32(salt) % 4 == 0:
+            terms["only"] = tuple(dict.fromkeys(spot[3] for spot, _ in busy if spot[:2] == (asset, who)))[:2]
+        return orders.Order(authority, approver, salt, power, **terms)
 
     def _stands(self, order: orders.Order) -> bool:
         row = self.books.row(OrderRow, order.id)

@@ -472,6 +472,8 @@ class _Walked:
         for (asset, account, bucket, reference), amount in (Counter(self.spots) + self.found.into).items():
             if account not in accounts or order.asset not in (b"", asset) or bucket in (SETTLING, PAID_IN, PLEDGED):
                 continue
+            if order.only and reference not in order.only:
+                continue
             is_right = bucket is LOCKED or (bucket is ESCROWED and self.row(EscrowRow, reference) is not None)
             if is_right and not is_forced:
                 continue

@@ -17,7 +17,9 @@ from p2pledger.ledger.market.features.orders.invariants import check_orders
 from p2pledger.ledger.market.features.orders.retention import RETENTIONS
 from p2pledger.ledger.market.features.orders.rules import RULES, expire_order
 from p2pledger.ledger.market.features.orders.shares import seize_shares
+from p2pledger.ledger.market.features.orders.sums import check_bucket_sums, sum_buckets
 from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.holdings.prior_rights import BucketSum, Summed
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import (
     Account,
@@ -37,9 +39,13 @@ _NO_DEBT: Final = NotApplicable("an order stops or takes units by itself, and cr
 
 ORDERS: Final = Feature(
     name="orders",
-    rows=(OrderRow, OrderOver, Seizing),
+    rows=(OrderRow, OrderOver, Seizing, BucketSum, Summed),
     rules=RULES,
-    scheduled_tasks={DueKind.ORDER_EXPIRY: expire_order, DueKind.SEIZE_SHARES: seize_shares},
+    scheduled_tasks={
+        DueKind.ORDER_EXPIRY: expire_order,
+        DueKind.SEIZE_SHARES: seize_shares,
+        DueKind.SUM_BUCKETS: sum_buckets,
+    },
     views=(
         View("orders", views.orders, (Reference("after", optional=True),), Tells.OWN),
         View("order_records", views.order_records, (Reference("after", optional=True),), Tells.OWN),
@@ -47,7 +53,7 @@ ORDERS: Final = Feature(
         View("explain", views.explain, _EXPLAIN, Tells.PUBLIC),
     ),
     indexes=(indexes.RELEASES, indexes.ORDERS_NAMING),
-    invariants=(check_orders,),
+    invariants=(check_orders, check_bucket_sums),
     encumbrancers=NotApplicable("frozen units stay in their bucket, and a guard stops their movement"),
     tasks=_NO_DEBT,
     statement=(StatusEvents(OrderRow, lambda row: row.status.name.lower(), reports.accounts_concerned),),

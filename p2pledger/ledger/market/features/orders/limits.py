@@ -1,7 +1,7 @@
 """Limits on the rows that one order reads, and on the orders that stand over one subject (rules version 5).
 
 A holder can make any number of locks and encumbrances. A freeze of everything reads none. A seizure reads them in the
-sequence of its buckets until it has its quantity, so it cannot reach encumbered units after the first ``MAX_READS``.
+sequence of its buckets until it has its quantity. It reaches those after the first ``MAX_READS`` by naming them.
 Only regulators add orders, and a release or an order that is executed at once adds none.
 """
 
@@ -41,7 +41,7 @@ class OrderLimits:
     def _spend(self, rows: int) -> None:
         self._reads -= rows
         if self._reads < 0:
-            raise Refused(Reason.ORDER_TOO_WIDE, rule=f"over {MAX_READS} rows: name an account, buckets or a quantity")
+            raise Refused(Reason.ORDER_TOO_WIDE, rule=f"over {MAX_READS} rows: name a quantity or the encumbrances")
 
     def spots(self, asset: bytes, account: bytes, bucket: Bucket) -> Iterator[tuple[Spot, int]]:
         """Yield the spots of a bucket by reference, with their amounts. The caller may change them meanwhile."""

@@ -31,6 +31,7 @@ from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.ledger.market.features.orders.limits import OrderLimits
 from p2pledger.ledger.market.features.orders.seizure import holdings_in, subject_of, take_all
+from p2pledger.ledger.market.features.orders.sums import begin_summing
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.ledger.tables import NOBODY, Table
@@ -104,6 +105,7 @@ class OrderRule:
             operation.catches_later,
             operation.target,
             operation.lifts,
+            only=operation.only,
         )
         if order.power is Power.RELEASE:
             _lift(books, place, identifier, order)
@@ -115,6 +117,7 @@ class OrderRule:
         if not order.takes:
             _freeze(books, place, identifier, order)
             limits.require_room(_require_order(books, identifier))
+            begin_summing(books, place)
             return
         effects = take_all(books, place, identifier, order, limits)
         order = replace(_require_order(books, identifier), effects=effects)
@@ -148,6 +151,11 @@ def _require_fitting(operation: Order) -> None:
 
     power = operation.power
     require(len(set(operation.consumes)) == len(operation.consumes), "a bucket twice")
+    if operation.only:
+        require(power in (Power.CLAWBACK, Power.FORCED_TRANSFER), "only a seizure names locks and encumbrances")
+        require(bool(operation.account and operation.asset), "locks and encumbrances need an account and an asset")
+        require(not operation.catches_later, "a seizure of named locks and encumbrances catches no later credits")
+        require(len(set(operation.only)) == len(operation.only), "a lock or encumbrance twice")
     if power is Power.RELEASE:
         terms = (
             operation.party, operation.account, operation.asset, operation.quantity, operation.target,

@@ -47,7 +47,7 @@ from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.ledger.market.feature import Encumbrancer
 from p2pledger.ledger.market.features.orders.limits import OrderLimits
 from p2pledger.ledger.market.features.orders.shares import begin_seizing
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.lookup import encumbrancer_of
 from p2pledger.ledger.market.move import move
@@ -55,6 +55,7 @@ from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import Asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.reasons import Reason
 
@@ -99,13 +100,15 @@ def take_all(
     left, limits = order.quantity or EVERYTHING, limits or OrderLimits(books, place)
     # Without this, more units can be attached than a spot holds, and the negative rest cannot be stored.
     is_exact = place.has(Gate.EXPIRED_ORDERS_YIELD) or place.is_rerun
+    named = _named_spots(books, order)
     for asset, accounts in list(holdings_in(books, order)):
         for account in accounts if is_exact else ():
             _end_expired(books, place, asset, account)
         attached = {account: attached_to(books, asset, account) for account in accounts}
         for bucket in order.buckets:
             for account in accounts:
-                for spot, reserved in limits.spots(asset, account, bucket) if left else ():
+                spots = _amounts(books, order, named, bucket) if named else limits.spots(asset, account, bucket)
+                for spot, reserved in spots if left else ():
                     part = min(left, reserved - attached[account].get(spot, 0))
                     if not part or (part < 0 and is_exact):
                         continue
@@ -127,6 +130,24 @@ def take_all(
     elif (order.quantity and left) or not effects:
         raise Refused(Reason.ORDER_SHORT)
     return tuple(effects)
+
+
+def _named_spots(books: Books, order: OrderRow) -> list[Spot]:
+    """Return the spots that an order names, in its sequence. ``order_short`` if a reference has none in its buckets."""
+    named = []
+    for reference in order.only:
+        spots = [Spot(bucket, reference) for bucket in order.buckets if bucket is not Bucket.FREE]
+        if not (found := [spot for spot in spots if amount_in(books, order.asset, order.account, spot)]):
+            raise Refused(Reason.ORDER_SHORT, rule=f"no units under {reference.hex()[:16]}")
+        named += found
+    return named
+
+
+def _amounts(books: Books, order: OrderRow, named: list[Spot], bucket: Bucket) -> Iterator[tuple[Spot, int]]:
+    """Yield the named spots of a bucket with their present amounts."""
+    for spot in named:
+        if spot.bucket is bucket:
+            yield spot, amount_in(books, order.asset, order.account, spot)
 
 
 def _end_expired(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
