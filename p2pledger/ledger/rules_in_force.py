@@ -125,13 +125,13 @@ def newest_and_earliest(books: Books, place: BlockContext) -> tuple[int, int]:
 
 
 class ActivateRulesRule:
-    """Puts a later rules version into force from an epoch on.
+    """Activates a later rules version from an epoch on.
 
     who may     anybody who has the approvals of a quorum
-    signed by   nobody but the payer of the fee; a quorum of the present validators has signed the activation itself
-    needs       a greater version than those that are in force or activated; the epoch after the next, or a later one,
-                and one after those of the others
-    changes     the rules by which blocks are executed from the first block of the epoch on
+    signed by   only the fee payer; the operation carries the approvals of a quorum of the current validators
+    needs       a version above all that are in force or activated; the epoch after the next or a later one, after the
+                epochs of earlier activations
+    changes     the rules version, from the first block of the epoch
     refuses     bad_activation, too_few_approvals
     """
 

@@ -15,7 +15,7 @@ def test_a_repo_is_entered_shown_and_cancelled(p2pledger: Command, place: Place)
     )
     assert p2pledger("market", *agree.split(), *place).code == 0
     stale = p2pledger("market", *enter.split(), *place)
-    assert (stale.code, "recent enough" in stale.data + stale.talk) == (1, True)
+    assert (stale.code, "recent price" in stale.data + stale.talk) == (1, True)
     assert p2pledger("market", *publish.split(), *place).code == 0
     identifier = p2pledger("market", *enter.split(), "--json", *place).values["object"]
     assert identifier in p2pledger("repo", "list", "broker-6", *place).data

@@ -32,10 +32,10 @@ SUBJECTS = (
     (45, "Posted drafts"),
     (50, "Instructions, offers, calendars and venues"),
     (65, "Money, payments and links between registers"),
-    (80, "Orders of authority and escrows"),
+    (80, "Regulatory orders, escrows, corporate actions and contracts"),
     (96, "Netting"),
     (104, "Repos and pledges"),
-    (116, "Limits and committed positions"),
+    (116, "Limits, settlement fails, obligations and parked tasks"),
 )
 """The first code of each subject, and its title."""
 
@@ -52,8 +52,9 @@ commands, scenario files and views share. An operation that creates an object ma
 distinguishes otherwise equal objects. The object's identifier is derived from it ([tags](protocol/encoding.md)), and
 clients choose a random salt if none is given.
 
-Refusals are checked in the order listed, and the first that applies decides. *The guards* are
-checked whenever units move: [Reason codes](reason-codes.md) says which guard refuses what, and what each reason means.
+Refusals are checked in the order listed, and the first that applies decides. Those in parentheses arise earlier,
+while the signers are determined. *The guards* are checked whenever units move. [Reason codes](reason-codes.md)
+explains the guards and each reason.
 """
 
 REASONS_PREAMBLE = """\
@@ -177,7 +178,7 @@ def document() -> str:
 
 def reasons_page() -> str:
     kinds = [kind for _, kind in sorted(OPERATIONS.items()) if kind in RULES]
-    lines = [REASONS_PREAMBLE, "| code | reason | what it says | refused by |", "|---|---|---|---|"]
+    lines = [REASONS_PREAMBLE, "| code | reason | meaning | refused by |", "|---|---|---|---|"]
     for code, name, sentence in REASONS:
         by = ["every operation"] if name in EVERY_TRANSACTION else []
         by += [f"[the guard of {title}](#guards)" for title, guard in GUARD_TITLES if refuses(guard, name)]

@@ -29,7 +29,7 @@ def test_sentences_say_which_operation() -> None:
     assert failed.reason is Reason.INSUFFICIENT_FREE
     assert not failed.succeeded
     whole = Receipt(ID, int(Reason.EXPIRED), WHOLE_TRANSACTION)
-    assert whole.sentence == "The height up to which the transaction was valid has passed."
+    assert whole.sentence == "The transaction's last valid height has passed."
 
 
 @pytest.mark.parametrize(

@@ -43,8 +43,9 @@ def rules_message(network_id: bytes, version: int, epoch: int) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class ActivateRules(Operation):
-    """Puts a later rules version into force from the first block of ``epoch`` on. It carries its own approvals:
-    (validator's key, signature over ``rules_message``), ascending by key; whoever pays the fee may hand it in."""
+    """Activates a later rules version from the first block of ``epoch``. Anybody may submit it, because it carries its
+    own approvals: pairs of a validator's key and its signature over ``rules_message``, in ascending key order.
+    """
 
     code: ClassVar[int] = 15
     rules_version: ClassVar[int] = 3

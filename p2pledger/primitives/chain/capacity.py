@@ -15,8 +15,9 @@ MOST_LATENCY_MS: Final = 86_400_000
 
 @dataclass(frozen=True, slots=True)
 class AttestLatency(Operation):
-    """Says how long blocks took at a validator in the period that began at the height ``period``. Signed by the node
-    key ``validator``. Nodes send it by themselves."""
+    """Reports a validator's block latency in the period that began at height ``period``. Signed by the node key
+    ``validator``. Nodes send it automatically.
+    """
 
     code: ClassVar[int] = 25
     rules_version: ClassVar[int] = 4
@@ -57,10 +58,10 @@ class CapacityDecision:
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """What the next block may hold, and the parameters that a vote may change. ``block_work`` 0: it is not counted.
+    """The capacity of the next block, and the parameters that a vote may change. A ``block_work`` of 0 is unlimited.
 
-    The fields from ``period_height`` to ``attestations`` are about the present period, and empty unless capacity is
-    elastic. ``decisions`` are the last ones, newest first.
+    The fields from ``period_height`` to ``attestations`` describe the current period, and are empty unless capacity is
+    elastic. ``decisions`` are the latest ones, newest first.
     """
 
     block_bytes: int

@@ -58,7 +58,7 @@ _MAX_STATEMENT: Final = 1_024
 
 @dataclass(frozen=True, slots=True)
 class Transfer(Operation):
-    """Moves free holdings. Signed by ``source``."""
+    """Transfers free units to another account. Signed by ``source``."""
 
     code: ClassVar[int] = 1
     rules_version: ClassVar[int] = 1
@@ -70,7 +70,7 @@ class Transfer(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Lock(Operation):
-    """Puts free holdings under a controller. Signed by ``account``."""
+    """Locks free units under a controller, who alone can release them. Signed by ``account``."""
 
     code: ClassVar[int] = 2
     rules_version: ClassVar[int] = 1
@@ -82,7 +82,7 @@ class Lock(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Release(Operation):
-    """Gives locked holdings back to their owner. Signed by ``controller``."""
+    """Releases locked units to their owner. Signed by ``controller``."""
 
     code: ClassVar[int] = 3
     rules_version: ClassVar[int] = 1
@@ -116,7 +116,7 @@ class Redeem(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Define(Operation):
-    """Makes an asset known. Signed by the depository that keeps the register, and by the issuer."""
+    """Defines an asset. Signed by the depository that keeps the register, and by the issuer."""
 
     code: ClassVar[int] = 6
     rules_version: ClassVar[int] = 1
@@ -129,7 +129,7 @@ class Define(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Open(Operation):
-    """Opens an account under a policy. Signed by ``opener``."""
+    """Opens an account with a signing policy. Signed by ``opener``."""
 
     code: ClassVar[int] = 7
     rules_version: ClassVar[int] = 1
@@ -140,7 +140,7 @@ class Open(Operation):
 
 @dataclass(frozen=True, slots=True)
 class SetPolicy(Operation):
-    """Replaces an account's policy by its next version. Signed by ``account`` under the present one."""
+    """Replaces an account's signing policy with its next version. Signed by ``account`` under the current policy."""
 
     code: ClassVar[int] = 8
     rules_version: ClassVar[int] = 1
@@ -150,7 +150,7 @@ class SetPolicy(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Pay(Operation):
-    """Moves native money. Signed by ``source``."""
+    """Transfers native money. Signed by ``source``."""
 
     code: ClassVar[int] = 9
     rules_version: ClassVar[int] = 1
@@ -161,7 +161,7 @@ class Pay(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Stake(Operation):
-    """Puts native money behind a producer's (pos) or delegate's (dpos) public key. Signed by ``account``."""
+    """Stakes native money on the public key of a producer (pos) or delegate (dpos). Signed by ``account``."""
 
     code: ClassVar[int] = 10
     rules_version: ClassVar[int] = 1
@@ -178,7 +178,7 @@ class Stake(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Unstake(Operation):
-    """Takes a whole stake back. Signed by ``account``, whose stake it must be."""
+    """Withdraws a whole stake. Signed by ``account``, its owner."""
 
     code: ClassVar[int] = 11
     rules_version: ClassVar[int] = 1
@@ -188,7 +188,9 @@ class Unstake(Operation):
 
 @dataclass(frozen=True, slots=True)
 class SetFinality(Operation):
-    """Says after how many blocks holders of the asset rely on one; 0: when the engine says so. Signed by its issuer."""
+    """Sets the depth in blocks at which the asset's holders treat a block as final. 0 leaves it to the engine. Signed
+    by the issuer.
+    """
 
     code: ClassVar[int] = 12
     rules_version: ClassVar[int] = 1
@@ -201,8 +203,9 @@ _Seat: TypeAlias = Annotated[Validator, Record("seat", Validator)]
 
 @dataclass(frozen=True, slots=True)
 class SetValidators(Operation):
-    """Seats the validators from ``epoch`` on (simplex). It carries its own approvals: (validator's key, signature over
-    ``approval_message``), ascending by key; whoever pays the fee may hand it in."""
+    """Sets the validators from ``epoch`` on (simplex). Anybody may submit it, because it carries its own approvals:
+    pairs of a validator's key and its signature over ``approval_message``, in ascending key order.
+    """
 
     code: ClassVar[int] = 13
     rules_version: ClassVar[int] = 1
@@ -228,7 +231,7 @@ def approval_message(network_id: bytes, epoch: int, seats: Iterable[Validator]) 
 
 @dataclass(frozen=True, slots=True)
 class Report(Operation):
-    """Two statements (``evidence.py``) by which one key contradicts itself. Whoever pays hands them in."""
+    """Reports equivocation: two conflicting statements signed by one key (``evidence.py``). Anybody may submit it."""
 
     code: ClassVar[int] = 14
     rules_version: ClassVar[int] = 1
@@ -291,9 +294,10 @@ def decode_operation(data: bytes) -> Operation:
 
 @dataclass(frozen=True, slots=True)
 class Transaction:
-    """The body: what its signers agree to. All operations succeed, or nothing changes.
+    """The body of a transaction, which its signers sign. All operations succeed, or nothing changes.
 
-    ``valid_until`` is a height; ``salt`` (16 bytes) makes equal orders distinct; ``fee_payer`` must sign too.
+    ``valid_until`` is a height. ``salt`` (16 bytes) distinguishes otherwise equal transactions. ``fee_payer`` must sign
+    too.
     """
 
     network_id: bytes
@@ -346,7 +350,7 @@ def _with_signatures(body: bytes, signatures: Mapping[bytes, bytes]) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class SignedTransaction:
-    """A decoded signed transaction: body, identifier and the (public key, signature) pairs. Signatures unchecked."""
+    """A decoded transaction: body, identifier and (public key, signature) pairs. The signatures are not verified."""
 
     transaction: Transaction
     id: bytes

@@ -28,7 +28,7 @@ __all__ = [
 
 @added_in(5, "AMORTISATION")
 class ActionKind(IntEnum):
-    """What is paid. The numbers stand in operations and in rows, and never change their meaning."""
+    """The kind of payment. The numbers are stored in operations and rows, and never change their meaning."""
 
     INTEREST = 0
     """on a bond"""
@@ -41,7 +41,7 @@ class ActionKind(IntEnum):
 
 
 class Rounding(IntEnum):
-    """How what an account gets is made a whole number of the money's smallest units."""
+    """How an account's entitlement is rounded to the money's smallest unit."""
 
     DOWN = 0
     HALF_UP = 1
@@ -50,12 +50,12 @@ class Rounding(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class AnnounceAction(Operation):
-    """Announces what an asset pays; again with the same salt, it corrects that, whole. Signed by the issuer and the
-    asset's depository.
+    """Announces a payment to the holders of an asset. The same salt replaces an earlier announcement. Signed by the
+    issuer and the asset's depository.
 
-    Who holds ``per`` of the asset when the record day ends gets ``amount``. Of a rate ``amount`` is what bears it, and
-    is multiplied by ``rate`` * ``days`` / ``year_days``: half a year of 30/360 is 180 / 360, a regular half-yearly
-    coupon 1 / 2. A rate below zero pays nothing, and takes nothing from anybody.
+    A holder gets ``amount`` for each ``per`` units held at the end of the record date. With a rate, ``amount`` is the
+    principal, and is multiplied by ``rate`` * ``days`` / ``year_days``: half a year under 30/360 is 180 / 360, and a
+    regular semi-annual coupon is 1 / 2. A negative rate pays and charges nothing.
     """
 
     code: ClassVar[int] = 85
@@ -93,7 +93,7 @@ class AnnounceAction(Operation):
 
 @dataclass(frozen=True, slots=True)
 class WithdrawAction(Operation):
-    """Withdraws what was announced, before its record day has ended. Signed as the announcement."""
+    """Withdraws a corporate action before the end of its record date. Signed like the announcement."""
 
     code: ClassVar[int] = 86
     rules_version: ClassVar[int] = 4
@@ -102,7 +102,7 @@ class WithdrawAction(Operation):
 
 @dataclass(frozen=True, slots=True)
 class FundAction(Operation):
-    """Pays in what the holders are to get. What is left over comes back when all are paid."""
+    """Funds a corporate action. Any surplus is returned after all holders are paid."""
 
     code: ClassVar[int] = 87
     rules_version: ClassVar[int] = 4
@@ -116,7 +116,7 @@ class ServiceBond(Operation):
     """Lets the ledger announce and pay all coupons of a bond, and redeem it. Signed by the issuer and the asset's
     depository.
 
-    The terms are those of a loan (PAM, or an amortising type), and say what a holder of ``per`` of the asset gets.
+    The terms are those of a loan (PAM or an amortising type), and give the payments for ``per`` units of the asset.
     """
 
     code: ClassVar[int] = 94

@@ -8,7 +8,7 @@ __all__ = ["Bucket"]
 
 
 class Bucket(IntEnum):
-    """The numbers stand in operations and in rows, and never change their meaning."""
+    """The part of a holding in which units are kept. The numbers are stored, and never change their meaning."""
 
     FREE = 0
     LOCKED = 1

@@ -36,7 +36,7 @@ MOST_OFFSET_CHANGES: Final = 256
 
 
 class Lateness(IntEnum):
-    """What becomes of an instruction that comes after the cut-off of its settlement day."""
+    """How an instruction is treated if it arrives after the cut-off of its settlement date."""
 
     REFUSE = 0
     MOVE = 1
@@ -51,8 +51,8 @@ _CalendarName: TypeAlias = Annotated[str, within(1, 16)]
 class HalfDay(Formed):
     """A day with an earlier cut-off.
 
-    Without a settlement minute of its own it settles when other days do; where that would not be before its cut-off, as
-    long before it as on other days, but not before the market opens.
+    Without its own settlement minute it settles at the usual time. If that is not before its cut-off, it keeps the
+    usual interval between settlement and cut-off, but never settles before the market opens.
     """
 
     day: Day
@@ -62,7 +62,7 @@ class HalfDay(Formed):
 
 @dataclass(frozen=True, slots=True)
 class OffsetChange(Formed):
-    """From this time on the clocks of the market have this offset from UTC."""
+    """The market's offset from UTC from this time on."""
 
     time_ms: TimeMs
     utc_offset: UtcOffset
@@ -70,7 +70,7 @@ class OffsetChange(Formed):
 
 @dataclass(frozen=True, slots=True)
 class SetCalendar(Operation):
-    """Makes a calendar or replaces it whole; what is locked keeps the days and times that were judged."""
+    """Creates or replaces a calendar. Locked instructions keep their dates and times."""
 
     code: ClassVar[int] = 60
     rules_version: ClassVar[int] = 1
@@ -94,7 +94,7 @@ class SetCalendar(Operation):
 
 @dataclass(frozen=True, slots=True)
 class CloseDay(Operation):
-    """Closes a business day at short notice: all that is due on it moves to the next one, what is locked as well."""
+    """Closes a business day at short notice. Everything due on it, locked or not, moves to the next business day."""
 
     code: ClassVar[int] = 62
     rules_version: ClassVar[int] = 4
@@ -106,7 +106,7 @@ class CloseDay(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ReopenDay(Operation):
-    """Makes a day that was closed at short notice a business day again; what has moved already stays where it is."""
+    """Reopens a day that was closed at short notice. Business that has already moved keeps its new date."""
 
     code: ClassVar[int] = 63
     rules_version: ClassVar[int] = 4

@@ -66,7 +66,7 @@ _DAY_S: Final = 86_400
 
 
 class Question(IntEnum):
-    """The kinds of question. Each has a voting rule of its own."""
+    """The kinds of question. Each has its own voting rule."""
 
     MEMBERS = 0
     VALIDATORS = 1
@@ -90,7 +90,7 @@ class Method(IntEnum):
 
 
 class Default(IntEnum):
-    """The outcome when the deadline passes in silence."""
+    """The outcome if the deadline passes without a decision."""
 
     REJECT = 0
     ACCEPT = 1
@@ -103,9 +103,9 @@ _Percent: TypeAlias = Annotated[int, within(0, 99)]
 
 
 class Change:
-    """Base of the changes. ``asks`` are the questions that every change of the kind touches.
+    """Base class of the changes. ``asks`` lists the questions that every change of this kind raises.
 
-    A change grows as an operation does. One that came after governance itself states its ``rules_version``.
+    A change gains fields in the same way as an operation. A kind added after governance states its ``rules_version``.
     """
 
     __slots__ = ()
@@ -239,7 +239,7 @@ class SetBylaw(Change):
 
 @dataclass(frozen=True, slots=True)
 class ActivateRules(Change):
-    """From ``epoch`` on, or from the first epoch that is still open if that is later."""
+    """Activates a rules version from ``epoch``, or from the first epoch that is still open if that is later."""
 
     code = 14
     asks = (Question.RULES,)

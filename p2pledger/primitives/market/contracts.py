@@ -28,10 +28,10 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class AgreeContract(Operation):
-    """Begins a contract between two accounts, which the ledger executes from then on. Signed by both.
+    """Creates a contract between two accounts, which the ledger then executes. Signed by both.
 
-    The terms are written from the side of ``by``. What they call a currency is an asset of the ledger, such as
-    ``CNY@ICBC`` or a bond, and their calendar is one of the ledger's.
+    The terms are written from the viewpoint of ``by``. Their currencies are assets of the ledger, such as ``CNY@ICBC``
+    or a bond, and their calendar is a calendar of the ledger.
     """
 
     code: ClassVar[int] = 88
@@ -54,7 +54,7 @@ class AgreeContract(Operation):
 
 @dataclass(frozen=True, slots=True)
 class SecureContract(Operation):
-    """Pledges units for what an account owes under a contract of its own."""
+    """Pledges units as collateral for the account's debts under a contract."""
 
     code: ClassVar[int] = 89
     rules_version: ClassVar[int] = 4
@@ -66,7 +66,7 @@ class SecureContract(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ReleaseCollateral(Operation):
-    """Gives back units that the other side has pledged."""
+    """Releases collateral that the counterparty has pledged."""
 
     code: ClassVar[int] = 90
     rules_version: ClassVar[int] = 4
@@ -79,7 +79,7 @@ class ReleaseCollateral(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ExerciseContract(Operation):
-    """Uses a right: calls a loan back (CLM), or exercises an option before its last day."""
+    """Exercises a right: calls a loan (CLM), or exercises an option early."""
 
     code: ClassVar[int] = 91
     rules_version: ClassVar[int] = 4
@@ -89,7 +89,7 @@ class ExerciseContract(Operation):
 
 @dataclass(frozen=True, slots=True)
 class EndContract(Operation):
-    """Ends a contract before its time. Signed by both sides; nothing more is paid."""
+    """Terminates a contract early, without further payments. Signed by both sides."""
 
     code: ClassVar[int] = 92
     rules_version: ClassVar[int] = 4
@@ -98,7 +98,7 @@ class EndContract(Operation):
 
 @dataclass(frozen=True, slots=True)
 class PublishValue(Operation):
-    """Says what a price or a rate is on a day. It counts for contracts that name this account as a publisher."""
+    """Publishes a price or rate for a day. It applies to contracts that name this account as a publisher."""
 
     code: ClassVar[int] = 93
     rules_version: ClassVar[int] = 4
@@ -120,7 +120,7 @@ class Eligible(Formed):
 
 @dataclass(frozen=True, slots=True)
 class AgreeMargin(Operation):
-    """Lets the ledger value a contract every business day, and keep it covered. Signed by both sides."""
+    """Adds daily valuation and margin calls to a contract. Signed by both sides."""
 
     code: ClassVar[int] = 95
     rules_version: ClassVar[int] = 4

@@ -16,7 +16,7 @@ __all__ = ["CREDIT_OPERATIONS", "CommitUnits", "EndLimit", "LimitKind", "Release
 
 
 class LimitKind(IntEnum):
-    """What a limit counts. The numbers stand in operations and in keys, and never change their meaning."""
+    """The kind of limit. The numbers are stored in operations and keys, and never change their meaning."""
 
     CREDIT = 0
     """A broker's credit line: what the account owes in all open trades, less what is set aside for them."""
@@ -63,7 +63,7 @@ class EndLimit(Operation):
 
 @dataclass(frozen=True, slots=True)
 class CommitUnits(Operation):
-    """Sets units aside for a venue until the day ends. The venue settles against them and cannot touch more."""
+    """Commits units to a venue until the end of the day. The venue can settle against these units only."""
 
     code: ClassVar[int] = 118
     rules_version: ClassVar[int] = 4
@@ -77,7 +77,7 @@ class CommitUnits(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ReserveUnits(Operation):
-    """Reserves units of an account for a venue's next trades. The holder cannot take them back before the day ends."""
+    """Reserves an account's units for a venue's next trades. The holder cannot withdraw them before the day ends."""
 
     code: ClassVar[int] = 119
     rules_version: ClassVar[int] = 4
@@ -91,7 +91,7 @@ class ReserveUnits(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ReleaseUnits(Operation):
-    """Takes back committed units that are unused, or gives up a venue's reservation."""
+    """Releases unused committed units, or a venue's reservation."""
 
     code: ClassVar[int] = 120
     rules_version: ClassVar[int] = 4

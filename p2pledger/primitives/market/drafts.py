@@ -37,7 +37,7 @@ def encoded(operations: Iterable[Operation]) -> tuple[bytes, ...]:
 
 @dataclass(frozen=True, slots=True)
 class PostDraft(Operation):
-    """Asks the accounts that some operations need for their signatures. Posting signs nothing and reserves nothing."""
+    """Posts operations for other accounts to sign. Posting neither signs them nor reserves units."""
 
     code: ClassVar[int] = 45
     rules_version: ClassVar[int] = 4
@@ -68,7 +68,7 @@ class SignDraft(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ExecuteDraft(Operation):
-    """Completes a posted draft. It stands first in a transaction, followed by exactly the draft's operations.
+    """Completes a posted draft. It comes first in a transaction, followed by exactly the draft's operations.
 
     The accounts that have signed the draft count as signers of these operations.
     """

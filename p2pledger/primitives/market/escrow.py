@@ -23,10 +23,10 @@ _Signer: TypeAlias = Annotated[bytes, fields.Account("signer")]
 
 @dataclass(frozen=True, slots=True)
 class OpenEscrow(Operation):
-    """Sets units aside for a beneficiary under conditions, at least one; all that are named must be met.
+    """Places units in escrow for a beneficiary. At least one condition is required, and all given ones must be met.
 
-    They are: ``threshold`` of ``signers`` sign the fulfilment; the block's time is ``after_ms`` at least; its height is
-    ``after_height`` at least; somebody shows the bytes of which ``preimage_hash`` is the SHA-256 hash.
+    The conditions are: ``threshold`` of the ``signers`` sign the fulfilment; the block's time is at least ``after_ms``;
+    its height is at least ``after_height``; the fulfilment reveals the SHA-256 preimage of ``preimage_hash``.
     """
 
     code: ClassVar[int] = 82
@@ -52,7 +52,7 @@ class OpenEscrow(Operation):
 
 @dataclass(frozen=True, slots=True)
 class FulfilEscrow(Operation):
-    """Shows that the conditions of an escrow are met; the units go to the beneficiary."""
+    """Releases an escrow to its beneficiary once its conditions are met."""
 
     code: ClassVar[int] = 83
     rules_version: ClassVar[int] = 1
@@ -64,7 +64,7 @@ class FulfilEscrow(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ReturnEscrow(Operation):
-    """Gives the units of an escrow back before it expires: the beneficiary renounces."""
+    """Returns escrowed units to their owner before expiry. Signed by the beneficiary."""
 
     code: ClassVar[int] = 84
     rules_version: ClassVar[int] = 1

@@ -30,7 +30,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class PenaltyRate(Formed):
-    """What one business day of delay costs for a category of securities."""
+    """The penalty for one business day of delay in a category of securities."""
 
     category: Annotated[str, within(1, 24)]
     rate: Rate
@@ -40,7 +40,7 @@ class PenaltyRate(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Categorised(Formed):
-    """The category of one security. An empty one takes an earlier entry back."""
+    """The category of one security. An empty category removes an earlier entry."""
 
     asset: AssetName
     category: Annotated[str, within(0, 24)]
@@ -60,9 +60,9 @@ EU_2017_389: Final = (
 
 @dataclass(frozen=True, slots=True)
 class SetFailRules(Operation):
-    """Sets what a late trade costs in a market, how often it is tried again, and when its buyer buys in.
+    """Sets a market's penalty rates, retry times and buy-in day for failing trades.
 
-    Without rates it takes those of Regulation (EU) 2017/389: liquid_shares, illiquid_shares, sme_non_debt,
+    The default rates are those of Regulation (EU) 2017/389: liquid_shares, illiquid_shares, sme_non_debt,
     sovereign_debt, other_debt, sme_debt and other.
     """
 
@@ -90,7 +90,7 @@ class SetFailRules(Operation):
 
 @dataclass(frozen=True, slots=True)
 class AuthorisePenalties(Operation):
-    """Lets the ledger debit an account for the penalties that it owes in a market, up to a limit a day."""
+    """Authorises the ledger to debit an account's penalties in a market, up to a daily limit."""
 
     code: ClassVar[int] = 124
     rules_version: ClassVar[int] = 4
@@ -103,7 +103,7 @@ class AuthorisePenalties(Operation):
 
 @dataclass(frozen=True, slots=True)
 class AllowPartial(Operation):
-    """Agrees that trades of an account settle in parts, or refuses it: for one trade, one security, or all."""
+    """Allows or forbids partial settlement of an account's trades: for one trade, one security, or all."""
 
     code: ClassVar[int] = 125
     rules_version: ClassVar[int] = 4
@@ -117,7 +117,7 @@ class AllowPartial(Operation):
 
 @dataclass(frozen=True, slots=True)
 class SettlePart(Operation):
-    """Settles so many units of a trade against their share of the cash. The rest stays open."""
+    """Settles part of a trade against its share of the cash. The rest stays open."""
 
     code: ClassVar[int] = 126
     rules_version: ClassVar[int] = 4

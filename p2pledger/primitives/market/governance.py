@@ -51,9 +51,9 @@ class Option(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Propose(Operation):
-    """Puts changes of the network to the vote. They are not enacted before ``height``. Signed by ``by``.
+    """Puts changes to the network to a vote. They are not enacted before ``height``. Signed by ``by``.
 
-    ``p2pledger proposal make`` makes it from a file.
+    ``p2pledger proposal make`` builds it from a file.
     """
 
     code: ClassVar[int] = 20
@@ -72,8 +72,9 @@ class Propose(Operation):
 
 @dataclass(frozen=True, slots=True)
 class CastVote(Operation):
-    """Ranks the options of a proposal, best first. 0 is no change, so 1 means yes, 0 no, and none abstains. Signed by
-    ``by``."""
+    """Votes on a proposal by ranking its options, best first. Option 0 is no change: rank 1 for yes, 0 for no, or
+    nothing to abstain. Signed by ``by``.
+    """
 
     code: ClassVar[int] = 21
     rules_version: ClassVar[int] = 4
@@ -86,7 +87,7 @@ class CastVote(Operation):
 
 @dataclass(frozen=True, slots=True)
 class WithdrawProposal(Operation):
-    """Takes an open proposal back. Signed by ``by``, who made it."""
+    """Withdraws an open proposal. Signed by ``by``, the proposer."""
 
     code: ClassVar[int] = 18
     rules_version: ClassVar[int] = 4
@@ -98,7 +99,7 @@ class WithdrawProposal(Operation):
 class Decree(Operation):
     """Makes changes without a vote. Signed by ``by``, the designated operator.
 
-    ``p2pledger proposal decree`` makes it from a file.
+    ``p2pledger proposal decree`` builds it from a file.
     """
 
     code: ClassVar[int] = 22

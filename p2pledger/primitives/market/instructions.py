@@ -43,7 +43,7 @@ _MOST_LEGS_AT_ONCE: Final = 600
 
 
 class Origin(IntEnum):
-    """Who instructs: a party to the trade, or the venue where it was made. What comes from a venue is matched."""
+    """The sender of an instruction: a party to the trade, or its venue. A venue's instructions are already matched."""
 
     PARTY = 0
     VENUE = 1
@@ -76,7 +76,7 @@ def legs_digest(legs: Iterable[Leg], before: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Instruct(Operation):
-    """Enters a settlement instruction, with all of its legs or the first of them."""
+    """Enters a settlement instruction, with all or the first of its legs."""
 
     code: ClassVar[int] = 50
     rules_version: ClassVar[int] = 1
@@ -108,7 +108,7 @@ class Instruct(Operation):
 
 @dataclass(frozen=True, slots=True)
 class AddLegs(Operation):
-    """Adds the next legs to an instruction whose legs are not all there."""
+    """Adds the next legs to an incomplete instruction."""
 
     code: ClassVar[int] = 51
     rules_version: ClassVar[int] = 1
@@ -121,7 +121,7 @@ class AddLegs(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Affirm(Operation):
-    """Agrees, for one account, to all legs of an instruction."""
+    """Affirms all legs of an instruction for one account."""
 
     code: ClassVar[int] = 52
     rules_version: ClassVar[int] = 1
@@ -133,7 +133,7 @@ class Affirm(Operation):
 
 @dataclass(frozen=True, slots=True)
 class SetHold(Operation):
-    """Holds an instruction back, or lets it go on."""
+    """Puts an instruction on hold, or releases the hold."""
 
     code: ClassVar[int] = 53
     rules_version: ClassVar[int] = 1
@@ -154,7 +154,7 @@ class Cancel(Operation):
 
 @dataclass(frozen=True, slots=True)
 class LockInstruction(Operation):
-    """Judges an instruction and reserves everything that it moves: from here on it is irrevocable."""
+    """Validates an instruction and reserves all of its units, which makes it irrevocable."""
 
     code: ClassVar[int] = 55
     rules_version: ClassVar[int] = 1
@@ -164,7 +164,7 @@ class LockInstruction(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Settle(Operation):
-    """Settles an instruction, all legs or none; locks it first where it is not locked."""
+    """Settles all legs of an instruction atomically, locking it first if necessary."""
 
     code: ClassVar[int] = 56
     rules_version: ClassVar[int] = 1
@@ -174,7 +174,7 @@ class Settle(Operation):
 
 @dataclass(frozen=True, slots=True)
 class AuthoriseVenue(Operation):
-    """Lets a venue's instructions move what an account holds without its affirming each of them, or ends that."""
+    """Grants or revokes a venue's authority to move an account's units without an affirmation."""
 
     code: ClassVar[int] = 61
     rules_version: ClassVar[int] = 1

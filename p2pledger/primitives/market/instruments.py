@@ -37,7 +37,7 @@ _CURRENCY: Final = re.compile(r"[A-Z]{3}")
 
 
 class Nature(IntEnum):
-    """What a holding in this register is worth in law."""
+    """The legal nature of a holding in this register."""
 
     NATIVE = 0
     """it carries title: the register is where the instrument lives"""
@@ -46,7 +46,7 @@ class Nature(IntEnum):
 
 
 class InstrumentStatus(IntEnum):
-    """Whether anything new may begin with an instrument."""
+    """Whether an instrument is open for new business."""
 
     SUSPENDED = 0
     ACTIVE = 1
@@ -72,10 +72,11 @@ _Document: TypeAlias = Annotated[bytes, fields.Digest("document")]
 
 @dataclass(frozen=True, slots=True)
 class Describe(Operation):
-    """Says what an asset is. Signed by ``by``, its depository, and by its issuer. It is suspended then.
+    """Sets the reference data of an asset, and leaves it suspended. Signed by ``by``, its depository, and by its
+    issuer.
 
-    ``mic`` may be empty (traded nowhere), ``issue_size`` 0 (without end), ``maturity_day`` 0 (without maturity).
-    ``documents`` are the hashes of the legal documents.
+    ``mic`` is empty if the asset is not listed. An ``issue_size`` of 0 is unlimited, and a ``maturity_day`` of 0 means
+    no maturity. ``documents`` are the hashes of the legal documents.
     """
 
     code: ClassVar[int] = 37
@@ -107,7 +108,7 @@ class SetStatus(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Accredit(Operation):
-    """Accredits an issuer up to a moment; one that has passed ends it. Signed by ``by``."""
+    """Accredits an issuer until a given time. A time in the past ends the accreditation. Signed by ``by``."""
 
     code: ClassVar[int] = 39
     rules_version: ClassVar[int] = 1
@@ -118,7 +119,7 @@ class Accredit(Operation):
 
 @dataclass(frozen=True, slots=True)
 class SetVenue(Operation):
-    """Switches a venue on or off for an asset. Signed by ``by``, the asset's depository."""
+    """Enables or disables a venue for an asset. Signed by ``by``, the asset's depository."""
 
     code: ClassVar[int] = 40
     rules_version: ClassVar[int] = 1
@@ -130,11 +131,11 @@ class SetVenue(Operation):
 
 @dataclass(frozen=True, slots=True)
 class SetHolderRules(Operation):
-    """Says who may come to hold an asset, and how much of it. Signed by ``by``, the asset's depository.
+    """Restricts who may acquire an asset, and how much of it. Signed by ``by``, the asset's depository.
 
-    A holder has a claim about each topic ``required``, none about one ``refused``, and is from one of ``countries``
-    (empty: from anywhere). There are at most ``most_holders`` (0: any number), and nobody has more than
-    ``most_share_ppm`` parts per million (0: any share). A rule without any condition ends the rules.
+    A holder needs a claim on every ``required`` topic and on no ``refused`` topic, and must be from one of
+    ``countries`` (empty: any). ``most_holders`` limits the number of holders, and ``most_share_ppm`` each holder's
+    share in parts per million (0: no limit). Setting no condition removes the rules.
     """
 
     code: ClassVar[int] = 41

@@ -30,8 +30,8 @@ __all__ = ["LINK_OPERATIONS", "AgreeLink", "Cross", "EndLink", "Reconcile"]
 class AgreeLink(Operation):
     """Lets units of an instrument move from one register to another. Signed by both depositories.
 
-    At most ``limit`` units may stand at ``target`` through the link; ``until_ms`` 0: until it is ended. Agreeing again
-    replaces the terms.
+    At most ``limit`` units may be held at ``target`` through the link. An ``until_ms`` of 0 means no expiry. Agreeing
+    again replaces the terms.
     """
 
     code: ClassVar[int] = 72
@@ -45,7 +45,7 @@ class AgreeLink(Operation):
 
 @dataclass(frozen=True, slots=True)
 class EndLink(Operation):
-    """Ends a link for new crossings. Signed by ``depository``, either of the two."""
+    """Closes a link to new transfers. Signed by ``depository``, which keeps either of the two registers."""
 
     code: ClassVar[int] = 73
     rules_version: ClassVar[int] = 1
@@ -80,7 +80,7 @@ class Cross(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Reconcile(Operation):
-    """States what the register behind a mirror held at the end of a day. Signed by the mirror's depository."""
+    """Reports the end-of-day holdings of the external register behind a mirror. Signed by the mirror's depository."""
 
     code: ClassVar[int] = 75
     rules_version: ClassVar[int] = 1

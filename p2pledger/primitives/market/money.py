@@ -30,7 +30,7 @@ __all__ = [
 
 
 class MoneyKind(IntEnum):
-    """Whose promise a money is."""
+    """Whose liability a money is."""
 
     BASE = 0
     """the central bank's: it alone issues it, and banks hold their reserves in it"""
@@ -40,9 +40,10 @@ class MoneyKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class AuthoriseMoney(Operation):
-    """Admits an asset as money. Signed by the central bank; for bank money by the bank and its reserve account too.
+    """Authorises an asset as money. Signed by the central bank, and for bank money also by the bank and its reserve
+    account.
 
-    For base money ``reserve_asset``, ``reserve_account`` and ``attestor`` are empty and ``greatest_age_ms`` is 0.
+    For base money, ``reserve_asset``, ``reserve_account`` and ``attestor`` are empty and ``greatest_age_ms`` is 0.
     """
 
     code: ClassVar[int] = 65
@@ -58,7 +59,7 @@ class AuthoriseMoney(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Attest(Operation):
-    """States the deposits that stand behind a bank's money at a moment. Signed by the money's attestor."""
+    """Attests the deposits that back a bank's money at a given time. Signed by the money's attestor."""
 
     code: ClassVar[int] = 66
     rules_version: ClassVar[int] = 1
@@ -70,10 +71,11 @@ class Attest(Operation):
 
 @dataclass(frozen=True, slots=True)
 class PayAcross(Operation):
-    """Pays a customer of another bank: burns here, moves reserves, mints there. Signed by ``payer``.
+    """Pays a customer of another bank: burns the payer's money, moves reserves, and mints the payee's. Signed by
+    ``payer``.
 
-    Where reserves are short it waits, at most until ``expires_ms`` (0: a day), and is then returned. One that may not
-    wait is refused instead: that is for a payment against which something else moves in the same transaction.
+    If reserves are short, the payment is queued until ``expires_ms`` (0: one day), and then returned. A payment that
+    may not wait is refused instead, which suits an exchange within one transaction.
     """
 
     code: ClassVar[int] = 67
@@ -95,7 +97,7 @@ class PayAcross(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ReleasePayment(Operation):
-    """Tries a waiting payment now. Signed by ``account``: its payer, or the payer's bank."""
+    """Retries a queued payment now. Signed by ``account``: the payer, or the payer's bank."""
 
     code: ClassVar[int] = 68
     rules_version: ClassVar[int] = 1
@@ -105,7 +107,7 @@ class ReleasePayment(Operation):
 
 @dataclass(frozen=True, slots=True)
 class CancelPayment(Operation):
-    """Returns a waiting payment to its payer. Signed by ``account``: the payer, or the payer's bank."""
+    """Returns a queued payment to its payer. Signed by ``account``: the payer, or the payer's bank."""
 
     code: ClassVar[int] = 69
     rules_version: ClassVar[int] = 1
@@ -114,7 +116,7 @@ class CancelPayment(Operation):
 
 
 class LockedTrades(IntEnum):
-    """What a quarantine does to trades that are locked in the money."""
+    """How a quarantine treats locked trades in the money."""
 
     SETTLE = 0
     HOLD = 1
@@ -123,7 +125,7 @@ class LockedTrades(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Quarantine(Operation):
-    """Stops every new use of a failed bank's money, or lifts that. Signed by ``authority``."""
+    """Blocks all new use of a failed bank's money, or lifts the block. Signed by ``authority``."""
 
     code: ClassVar[int] = 70
     rules_version: ClassVar[int] = 1
@@ -137,7 +139,7 @@ class Quarantine(Operation):
 
 @dataclass(frozen=True, slots=True)
 class SetPaymentPolicy(Operation):
-    """Whether in a currency only authorised money may be paid with. Signed by its central bank."""
+    """Sets whether payments in a currency must use authorised money. Signed by its central bank."""
 
     code: ClassVar[int] = 71
     rules_version: ClassVar[int] = 1

@@ -39,7 +39,7 @@ class NettingMode(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class SetNetting(Operation):
-    """Says how the instructions of a market settle. While the market has members, only its times can change."""
+    """Sets whether and how a market nets its instructions. While it has members, only the times can change."""
 
     code: ClassVar[int] = 96
     rules_version: ClassVar[int] = 4
@@ -77,7 +77,7 @@ class JoinMarket(Operation):
 
 @dataclass(frozen=True, slots=True)
 class PostCover(Operation):
-    """Pledges money or eligible securities for what an account owes as a member of a market."""
+    """Pledges money or eligible securities as cover for a member's debts in a market."""
 
     code: ClassVar[int] = 98
     rules_version: ClassVar[int] = 4
@@ -89,7 +89,7 @@ class PostCover(Operation):
 
 @dataclass(frozen=True, slots=True)
 class WithdrawCover(Operation):
-    """Takes back cover that the account's cap does not need."""
+    """Withdraws cover that the account's cap does not require."""
 
     code: ClassVar[int] = 99
     rules_version: ClassVar[int] = 4
@@ -101,7 +101,7 @@ class WithdrawCover(Operation):
 
 @dataclass(frozen=True, slots=True)
 class CloseCycle(Operation):
-    """Closes the open cycle of a market before its time."""
+    """Closes a market's open netting cycle early."""
 
     code: ClassVar[int] = 100
     rules_version: ClassVar[int] = 4
@@ -112,7 +112,7 @@ class CloseCycle(Operation):
 
 @dataclass(frozen=True, slots=True)
 class DeclareDefault(Operation):
-    """Declares that a member has failed. Its open trades are closed out, and its cover goes to its creditors."""
+    """Declares a member in default. Its open trades are closed out, and its cover goes to its creditors."""
 
     code: ClassVar[int] = 101
     rules_version: ClassVar[int] = 4

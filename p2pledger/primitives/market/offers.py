@@ -15,7 +15,7 @@ __all__ = ["OFFER_OPERATIONS", "PlaceOffer", "TakeOffer", "WithdrawOffer"]
 
 @dataclass(frozen=True, slots=True)
 class PlaceOffer(Operation):
-    """Offers lots of one asset for another; all that is given is set aside at once."""
+    """Offers lots of one asset for another. The offered units are escrowed at once."""
 
     code: ClassVar[int] = 57
     rules_version: ClassVar[int] = 1
@@ -41,7 +41,7 @@ class PlaceOffer(Operation):
 
 @dataclass(frozen=True, slots=True)
 class TakeOffer(Operation):
-    """Takes lots of an offer: both sides change hands at once, or neither."""
+    """Takes lots of an offer. Both assets are exchanged atomically."""
 
     code: ClassVar[int] = 58
     rules_version: ClassVar[int] = 1
@@ -52,7 +52,7 @@ class TakeOffer(Operation):
 
 @dataclass(frozen=True, slots=True)
 class WithdrawOffer(Operation):
-    """Takes back what of an offer nobody has taken."""
+    """Withdraws the remaining lots of an offer."""
 
     code: ClassVar[int] = 59
     rules_version: ClassVar[int] = 1

@@ -21,7 +21,7 @@ __all__ = ["ORDER_OPERATIONS", "Appeal", "Order", "Power"]
 
 
 class Power(IntEnum):
-    """What an order does. The numbers stand in operations and in rows, and never change their meaning."""
+    """The effect of a regulatory order. The numbers are stored in operations and rows, and never change their meaning."""
 
     FREEZE = 0
     """all units in its scope stay where they are"""
@@ -37,11 +37,11 @@ class Power(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Order(Operation):
-    """Orders, by two regulators, what happens to the holdings of a party, an account or everybody.
+    """Issues a regulatory order over the holdings of a party, an account or everybody. Signed by two regulators.
 
-    The scope is the party (with all of its accounts) or the account, and of these the asset, or all assets where none
-    is named; without party and account it is the asset, whoever holds it. ``quantity`` 0 is everything. ``consumes``
-    names the buckets in the order in which the quantity is taken from them; empty: all, in the order of their numbers.
+    The scope is a party (with all of its accounts) or an account, in one asset or, if none is named, in all. Without a
+    party or account, it covers all holders of the asset. A ``quantity`` of 0 means everything. ``consumes`` lists the
+    buckets from which the quantity is taken, in order; if it is empty, all buckets are used in numerical order.
     """
 
     code: ClassVar[int] = 80
@@ -78,7 +78,7 @@ class Order(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Appeal(Operation):
-    """Appeals against an order. It is recorded; whether the order is lifted is for its authorities to say."""
+    """Records an appeal against a regulatory order. Only the order's authorities can lift it."""
 
     code: ClassVar[int] = 81
     rules_version: ClassVar[int] = 1

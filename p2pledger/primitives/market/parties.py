@@ -53,7 +53,7 @@ _COUNTRY: Final = re.compile(r"[A-Z]{2}")
 
 
 class Role(StrEnum):
-    """What a party does in the market; the texts stand in the genesis and in table PARTIES."""
+    """A party's role in the market. The texts are stored in the genesis and in the table PARTIES."""
 
     DEPOSITORY = "depository"
     VENUE = "venue"
@@ -68,7 +68,7 @@ class Role(StrEnum):
 
 
 class RoleNumber(IntEnum):
-    """The roles in operations. ANYBODY is no role: it stands where a permission concerns everybody."""
+    """The roles as numbered in operations. ANYBODY marks a permission that applies to every role."""
 
     ANYBODY = 0
     DEPOSITORY = 1
@@ -89,7 +89,7 @@ class RoleNumber(IntEnum):
 
 
 class Tier(IntEnum):
-    """At which level of custody an account stands; a higher level holds for the lower."""
+    """An account's level in the custody chain. A higher tier holds on behalf of a lower one."""
 
     INVESTOR = 0
     BROKER = 1
@@ -97,7 +97,7 @@ class Tier(IntEnum):
 
 
 class AccountKind(IntEnum):
-    """For whom an account holds."""
+    """On whose behalf an account holds units."""
 
     OWN = 0
     """for its owner, who trades for itself"""
@@ -108,7 +108,7 @@ class AccountKind(IntEnum):
 
 
 class Effect(IntEnum):
-    """What a permission does."""
+    """Whether a permission allows or denies."""
 
     ALLOW = 0
     DENY = 1
@@ -134,9 +134,9 @@ _Role: TypeAlias = Annotated[RoleNumber, fields.Choice("role", RoleNumber)]
 
 @dataclass(frozen=True, slots=True)
 class RegisterParty(Operation):
-    """Makes an account a party, with a name and roles, or changes its entry. Signed by the sponsor and the party.
+    """Registers an account as a party with a name and roles, or updates its entry. Signed by the sponsor and the party.
 
-    ``lei`` may be empty for one who is an investor only.
+    ``lei`` may be empty if the party's only role is investor.
     """
 
     code: ClassVar[int] = 32
@@ -151,10 +151,10 @@ class RegisterParty(Operation):
 
 @dataclass(frozen=True, slots=True)
 class RegisterAccount(Operation):
-    """Says whose an account is, and who keeps it. Signed by the account, its owner and its custodian.
+    """Registers the owner and custodian of an account. Signed by the account, its owner and its custodian.
 
-    ``upper`` is the custodian's own account one level up, in whose name the custodian in turn is served; it is absent
-    where the custodian is a depository or bank, at the top.
+    ``upper`` is the custodian's own account at the next tier of custody. It is absent at the top, where the custodian
+    is a depository or bank.
     """
 
     code: ClassVar[int] = 33
@@ -171,7 +171,7 @@ class RegisterAccount(Operation):
 class Allocate(Operation):
     """Moves shares in an omnibus account from one beneficiary to another. Signed by the account's owner.
 
-    An absent beneficiary is the house: what the account holds for no customer.
+    An absent beneficiary means the house: the units that the account holds for no customer.
     """
 
     code: ClassVar[int] = 34
@@ -185,11 +185,11 @@ class Allocate(Operation):
 
 @dataclass(frozen=True, slots=True)
 class SetPermission(Operation):
-    """Allows operations to some, and by that to nobody else in its scope; or denies them. Signed by ``by``.
+    """Allows or denies operations within a scope. Allowing them to some denies them to all others. Signed by ``by``.
 
-    The scope: ``operations`` (codes), instruments whose CFI begins with ``instrument_class``, assets of ``register``.
-    Whom it concerns: ``role`` and ``party``, each unless absent. How far: up to ``most_amount`` at a time when it
-    allows, above it when it denies (0: whatever the amount), from ``from_ms`` to ``until_ms``.
+    The scope is the ``operations`` (codes) on assets of ``register`` whose CFI begins with ``instrument_class``. The
+    permission applies to ``role`` and ``party``, where given, from ``from_ms`` to ``until_ms``. It allows amounts up to
+    ``most_amount``, or denies amounts above it (0: any amount).
     """
 
     code: ClassVar[int] = 35
@@ -209,7 +209,7 @@ class SetPermission(Operation):
 
 @dataclass(frozen=True, slots=True)
 class DropPermission(Operation):
-    """Takes a permission away. Signed by ``by``, who set it, or by an operator."""
+    """Removes a permission. Signed by ``by``: the party that set it, or an operator."""
 
     code: ClassVar[int] = 36
     rules_version: ClassVar[int] = 1
@@ -219,7 +219,7 @@ class DropPermission(Operation):
 
 @dataclass(frozen=True, slots=True)
 class TrustIssuer(Operation):
-    """Says whose claims about a topic count, or no longer. Signed by ``by``."""
+    """Grants or withdraws trust in an issuer's claims on a topic. Signed by ``by``."""
 
     code: ClassVar[int] = 42
     rules_version: ClassVar[int] = 1
@@ -231,7 +231,7 @@ class TrustIssuer(Operation):
 
 @dataclass(frozen=True, slots=True)
 class IssueClaim(Operation):
-    """States something about a party, or states it anew. Signed by ``issuer``."""
+    """Issues or replaces a claim about a party. Signed by ``issuer``."""
 
     code: ClassVar[int] = 43
     rules_version: ClassVar[int] = 1
@@ -244,7 +244,7 @@ class IssueClaim(Operation):
 
 @dataclass(frozen=True, slots=True)
 class RevokeClaim(Operation):
-    """Takes a claim back. Signed by ``issuer``, who made it."""
+    """Revokes a claim. Signed by ``issuer``, who issued it."""
 
     code: ClassVar[int] = 44
     rules_version: ClassVar[int] = 1

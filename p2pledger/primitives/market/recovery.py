@@ -36,7 +36,7 @@ class SetRecovery(Operation):
 
 @dataclass(frozen=True, slots=True)
 class StartRecovery(Operation):
-    """Gives an account new keys after its time lock, by enough of its guardians."""
+    """Replaces an account's keys after its time lock. Signed by a threshold of its guardians."""
 
     code: ClassVar[int] = 27
     rules_version: ClassVar[int] = 4
@@ -49,7 +49,7 @@ class StartRecovery(Operation):
 
 @dataclass(frozen=True, slots=True)
 class OrderRecovery(Operation):
-    """Gives an account new keys after a time lock, by an order of two regulators."""
+    """Replaces an account's keys after a time lock. Signed by two regulators."""
 
     code: ClassVar[int] = 28
     rules_version: ClassVar[int] = 4
@@ -65,7 +65,7 @@ class OrderRecovery(Operation):
 
 @dataclass(frozen=True, slots=True)
 class CancelRecovery(Operation):
-    """Stops a recovery during its time lock. The account's present keys cannot do this alone."""
+    """Cancels a recovery during its time lock. The account's current keys cannot do this alone."""
 
     code: ClassVar[int] = 29
     rules_version: ClassVar[int] = 4

@@ -41,7 +41,7 @@ __all__ = [
 
 
 class RepoKind(IntEnum):
-    """How collateral secures cash. The numbers stand in operations and in rows."""
+    """How collateral secures cash. The numbers are stored in operations and rows."""
 
     PLEDGE = 0
     """secures a debt that exists already: no cash is paid at the start"""
@@ -59,7 +59,7 @@ class IncomeTo(IntEnum):
 
 
 class Adjusted(IntEnum):
-    """What follows a new price."""
+    """The side of a repo that a repricing adjusts."""
 
     CASH = 0
     COLLATERAL = 1
@@ -72,7 +72,7 @@ def agreement_id(one: bytes, other: bytes, money: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class AgreeRepoTerms(Operation):
-    """Makes or amends the master agreement for all repos and pledges of two accounts in one money. Signed by both."""
+    """Creates or amends the master agreement for all repos and pledges of two accounts in one money. Signed by both."""
 
     code: ClassVar[int] = 104
     rules_version: ClassVar[int] = 4
@@ -133,7 +133,7 @@ class OpenRepo(Operation):
 
 @dataclass(frozen=True, slots=True)
 class MoveRepoMargin(Operation):
-    """Pledges money or eligible securities as margin under a master agreement, or withdraws what is not needed."""
+    """Pledges money or eligible securities as margin under a master agreement, or withdraws excess margin."""
 
     code: ClassVar[int] = 106
     rules_version: ClassVar[int] = 4
@@ -147,7 +147,7 @@ class MoveRepoMargin(Operation):
 
 @dataclass(frozen=True, slots=True)
 class RepriceRepo(Operation):
-    """Brings a repo in line with today's price, by changing its cash or its collateral. Signed by both."""
+    """Reprices a repo at today's price, by changing its cash or its collateral. Signed by both."""
 
     code: ClassVar[int] = 107
     rules_version: ClassVar[int] = 4
@@ -169,7 +169,7 @@ class SubstituteRepo(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ChangeRepoRate(Operation):
-    """Replaces a repo on a day by one with another rate. Signed by both; all interest is paid at the end."""
+    """Changes a repo's rate from a given day, by replacing the repo. Signed by both; all interest is paid at the end."""
 
     code: ClassVar[int] = 109
     rules_version: ClassVar[int] = 4
@@ -204,7 +204,7 @@ class EndRepo(Operation):
 
 @dataclass(frozen=True, slots=True)
 class DeliverRepoPart(Operation):
-    """Settles a part of a repo's start or end that is due. Signed by both; the rest becomes a repo of its own."""
+    """Settles part of a repo's start or end that is due. Signed by both; the rest becomes a separate repo."""
 
     code: ClassVar[int] = 112
     rules_version: ClassVar[int] = 4
@@ -221,7 +221,7 @@ class DeliverRepoPart(Operation):
 
 @dataclass(frozen=True, slots=True)
 class PairOffRepos(Operation):
-    """Lets two repos that are due on the same day settle as one, so that only the differences move. Signed by both."""
+    """Pairs off two repos that are due on the same day, so that only the differences move. Signed by both."""
 
     code: ClassVar[int] = 113
     rules_version: ClassVar[int] = 4
@@ -231,7 +231,7 @@ class PairOffRepos(Operation):
 
 @dataclass(frozen=True, slots=True)
 class NovateRepo(Operation):
-    """Replaces a repo by two with a central counterparty between its sides. Signed by all three."""
+    """Novates a repo into two, with a central counterparty between its sides. Signed by all three."""
 
     code: ClassVar[int] = 114
     rules_version: ClassVar[int] = 4
@@ -249,7 +249,7 @@ class Obtained(Formed):
 
 @dataclass(frozen=True, slots=True)
 class CloseOutRepos(Operation):
-    """Ends all repos and pledges with a counterparty in default, and nets what both owe into one sum."""
+    """Closes out all repos and pledges with a defaulting counterparty, and nets the debts into one sum."""
 
     code: ClassVar[int] = 115
     rules_version: ClassVar[int] = 4

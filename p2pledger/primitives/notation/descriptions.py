@@ -71,7 +71,7 @@ def defaults_of(kind: type[Any]) -> dict[str, Any]:
 
 
 def expected(field: Field) -> str:
-    """What a field takes, for whoever wrote something else."""
+    """Describe the values that a field accepts, for help texts and errors."""
     if getattr(field, "optional", False):
         return f"{expected(replace(field, optional=False))}, or nothing"  # type: ignore[call-arg]
     if isinstance(field, Amount | TimeMs | Day) and field.zero:
@@ -86,7 +86,7 @@ def expected(field: Field) -> str:
         case Instrument():
             return "an instrument such as DE0005140008"
         case Salt():
-            return f"{2 * field.width} hexadecimal digits; drawn where none is given"
+            return f"{2 * field.width} hexadecimal digits; random if omitted"
         case Reference() | Digest() | PublicKey() | Signature():
             return f"{2 * field.width} hexadecimal digits"
         case Blob() if field.least == field.most:
@@ -126,21 +126,21 @@ def expected(field: Field) -> str:
             return f"a record of {', '.join(part.name for part in field.form)}"
         case ListOf():
             apart = "semicolons" if isinstance(field.item, Record | Row) and not is_of_times(field.item) else "commas"
-            return f"a list of {field.least} to {field.most:,}, parted by {apart}, each {expected(field.item)}"
+            return f"a list of {field.least} to {field.most:,}, separated by {apart}, each {expected(field.item)}"
         case _:
             raise NotImplementedError(field)
 
 
 def meant(name: str, known: Sequence[str] | Mapping[str, Any]) -> str:
-    """The known name that is nearest, as a question; empty where none is near."""
+    """Suggest the closest known name as a question, or return an empty string."""
     folded = {one.casefold(): one for one in known}
     near = get_close_matches(name.casefold(), folded, 1)
     return f"Did you mean {folded[near[0]]}?" if near else ""
 
 
 def wrong(field: Field, plain: Plain) -> InvalidInput:
-    """The refusal of what is not what a field takes."""
+    """Return the error for a value that a field does not accept."""
     shown = plain.hex() if isinstance(plain, bytes) else str(plain)
     return InvalidInput(
-        f"{shown[:80]!r} is not what field {field.name} takes", hint=f"It is {expected(field)}", code="bad_field"
+        f"{shown[:80]!r} is not valid for field {field.name}", hint=f"Expected {expected(field)}", code="bad_field"
     )

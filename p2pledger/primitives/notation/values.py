@@ -296,7 +296,7 @@ def _typed(field: Field, plain: Plain, read: Callable[[str | int, Say], int], na
         return read(plain, lambda sentence: names.say(f"{field.name}: {sentence}"))
     except ValueError as error:
         raise InvalidInput(
-            f"{str(plain)[:80]!r} is not what field {field.name} takes",
+            f"{str(plain)[:80]!r} is not valid for field {field.name}",
             why=str(error)[:200],
             hint=f"It is {expected(field)}",
             code="bad_field",

@@ -36,10 +36,10 @@ _CURRENCY: Final = re.compile(rb"[A-Z]{3}\0{9}")
 class TransferRule:
     """Moves free holdings from one account to another.
 
-    who may     whoever owns units
+    who may     the owner of the units
     signed by   source
-    needs       the target; the asset; the amount free in the source
-    changes     free of the source shrinks, free of the target grows
+    needs       an existing target and asset; enough free units in the source
+    changes     the amount moves from the source's free units to the target's
     refuses     zero_amount, same_account, unknown_account, unknown_asset, insufficient_free, overflow, the guards
     """
 
@@ -57,10 +57,10 @@ class TransferRule:
 class LockRule:
     """Puts free holdings under a controller, who alone can release them.
 
-    who may     whoever owns units
+    who may     the owner of the units
     signed by   account
-    needs       the controller; the asset; the amount free in the account
-    changes     free of the account shrinks, locked grows, and with it the controller's lock
+    needs       an existing controller and asset; enough free units in the account
+    changes     the amount moves from free to locked, under the controller's lock
     refuses     zero_amount, same_account, unknown_account, unknown_asset, insufficient_free, the guards
     """
 
@@ -78,13 +78,13 @@ class LockRule:
 
 
 class ReleaseRule:
-    """Gives locked holdings back to the account that owns them.
+    """Releases locked units to the account that owns them.
 
-    who may     the controller of a lock; its successor, if a vote has named one
+    who may     the controller of the lock, or its successor if a vote has named one
     signed by   controller
-    needs       the asset; the amount locked under this controller
-    changes     the controller's lock shrinks, and with it locked of the account; free grows
-    refuses     zero_amount, unknown_asset, insufficient_locked, the guards of orders
+    needs       an existing asset; enough units locked under this controller
+    changes     the amount moves from the controller's lock to the account's free units
+    refuses     zero_amount, unknown_asset, insufficient_locked, the guard of regulatory orders
     """
 
     def must_sign(self, books: Books, operation: tx.Release) -> Iterator[bytes]:
@@ -106,8 +106,9 @@ class IssueRule:
 
     who may     the asset's issuer
     signed by   the asset's issuer
-    needs       the asset, also before the transaction; the target; room below 2^64 in supply and holding
-    changes     issued of the asset grows, free of the target grows
+    needs       an asset that existed before the transaction; an existing target; supply and holding that stay below
+                2^64
+    changes     the asset's issued total and the target's free units increase
     refuses     (unknown_asset), zero_amount, unknown_account, overflow, the guards
     """
 
@@ -124,8 +125,8 @@ class RedeemRule:
 
     who may     the asset's issuer, with the owner
     signed by   source, then the asset's issuer
-    needs       the asset, also before the transaction; the amount free in the source
-    changes     redeemed of the asset grows, free of the source shrinks
+    needs       an asset that existed before the transaction; enough free units in the source
+    changes     the asset's redeemed total increases, and the source's free units decrease
     refuses     (unknown_asset), zero_amount, insufficient_free, the guards
     """
 
@@ -141,11 +142,11 @@ class RedeemRule:
 
 
 class DefineRule:
-    """Makes an asset known in a register.
+    """Defines an asset in a register.
 
     who may     the register's depository, with the issuer
     signed by   the register's depository, then issuer
-    needs       the register; an instrument of the asset's kind (an ISIN, or a currency code); a name not yet taken
+    needs       an existing register; an ISIN for a security, or a currency code for money; an unused asset name
     changes     a new asset without supply
     refuses     (unknown_register), bad_isin or bad_currency, asset_exists
     """
@@ -174,7 +175,7 @@ class OpenRule:
 
     who may     anybody
     signed by   opener
-    needs       a policy of version 1; an identifier not yet taken
+    needs       a policy of version 1; an unused identifier
     changes     a new account
     refuses     bad_policy_version, account_exists
     """
@@ -192,9 +193,9 @@ class OpenRule:
 
 
 class SetPolicyRule:
-    """Replaces the policy of an account; the present one must agree.
+    """Replaces the signing policy of an account, with the signatures of the current one.
 
-    who may     whoever acts for the account
+    who may     the account's signers
     signed by   account
     needs       a policy of the next version
     changes     the account's policy, from the next transaction on
@@ -212,12 +213,12 @@ class SetPolicyRule:
 
 
 class SetFinalityRule:
-    """Says after how many blocks the holders of an asset may rely on one.
+    """Sets the depth in blocks at which the holders of an asset treat a block as final.
 
     who may     the asset's issuer
     signed by   the asset's issuer
-    needs       the asset, also before the transaction
-    changes     the asset's finality policy; 0 takes it away: then a block counts when the engine says that it is final
+    needs       an asset that existed before the transaction
+    changes     the asset's finality policy; 0 removes it, so that the engine's finality applies
     refuses     (unknown_asset)
     """
 

@@ -32,14 +32,14 @@ _REMEMBERED_DAYS: Final = 366
 
 
 class SetCalendarRule:
-    """Makes a calendar, or replaces one whole.
+    """Creates or replaces a calendar.
 
-    who may     an operator, a depository or a venue; once it is made, who made it
+    who may     an operator, a depository or a venue; afterwards only the calendar's creator
     signed by   by
-    needs       a weekday that is a business day; opening before cut-off, settlement between them; a plain name; working
-                days that are of the weekend and no holidays; half-days with an earlier cut-off than other days, and
-                settlement between opening and cut-off
-    changes     the calendar and its version; what is locked keeps its times; a day that was closed stays closed
+    needs       at least one business weekday; opening before cut-off, with settlement between them; a plain name; extra
+                working days that fall on a weekend and are not holidays; half-days with an earlier cut-off than usual,
+                and settlement between opening and cut-off
+    changes     the calendar and its version; locked instructions keep their times, and closed days stay closed
     refuses     not_permitted, bad_calendar
     """
 
@@ -96,13 +96,13 @@ def _require_sound(operation: SetCalendar) -> None:
 
 
 class CloseDayRule:
-    """Closes a business day at short notice: a storm, a state mourning.
+    """Closes a business day at short notice, for example for a storm.
 
-    who may     who made the calendar
+    who may     the calendar's creator
     signed by   by
-    needs       a business day of the calendar that is not over
-    changes     the calendar and its version. What is due on the day moves to the next business day when its time comes,
-                locked or not, and stays pending: nobody failed
+    needs       a business day of the calendar that has not ended
+    changes     the calendar and its version. Business due on that day, locked or not, moves to the next business day
+                when it falls due. It stays pending, and does not count as a fail
     refuses     not_permitted, unknown_calendar, wrong_time, bad_calendar
     """
 
@@ -122,12 +122,12 @@ class CloseDayRule:
 
 
 class ReopenDayRule:
-    """Makes a day that was closed at short notice a business day again.
+    """Reopens a day that was closed at short notice.
 
-    who may     who made the calendar
+    who may     the calendar's creator
     signed by   by
-    needs       a day that was closed so and is not over
-    changes     the calendar and its version; what has moved already stays where it is
+    needs       a day that was closed at short notice and has not ended
+    changes     the calendar and its version; business that has already moved keeps its new date
     refuses     not_permitted, unknown_calendar, wrong_time
     """
 

@@ -64,11 +64,11 @@ __all__ = ["RULES", "call_margin"]
 
 
 class AgreeMarginRule:
-    """Agrees that a contract is valued and covered every business day. Given again, it replaces what was agreed.
+    """Creates or replaces the agreement to value and margin a contract every business day.
 
     who may     both sides together
-    signed by   both, first who agreed on the contract as by
-    needs       a contract that has not ended; money in which it pays; a mark, unless it is a loan; a publisher in the
+    signed by   both sides, starting with the contract's ``by``
+    needs       a contract that has not ended; a money in which it pays; a mark, unless it is a loan; a publisher in the
                 contract, if there is a mark or an eligible asset; each eligible asset once, with a haircut from 0 % to
                 below 100 %
     changes     the margin agreement; the contract is valued in the next block

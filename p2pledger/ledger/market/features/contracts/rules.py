@@ -72,16 +72,16 @@ def _require_side(row: ContractRow, account: bytes) -> None:
 
 
 class AgreeContractRule:
-    """Begins a contract, which the ledger executes from then on.
+    """Creates a contract, which the ledger then executes.
 
-    who may     everybody for accounts of his own
+    who may     any account owner
     signed by   by, then other
-    needs       two accounts; an unused salt; terms of a type that two parties can owe each other, with an end, to which
-                they can be reckoned in at most 1,000 events; assets of the ledger as their currencies; gracePeriod;
-                nothing that was due before today; a publisher, if prices or rates are needed
-    changes     the contract; its first moment is in the queue
+    needs       two accounts; an unused salt; terms of a bilateral contract type that end within 1,000 events; assets of
+                the ledger as currencies; a gracePeriod; no event due before today; a publisher, if prices or rates are
+                needed
+    changes     a new contract, with its first event scheduled
     refuses     not_permitted, same_account, unknown_account, identifier_used, unknown_calendar, unknown_asset,
-                bad_contract (naming what does not fit)
+                bad_contract (naming the invalid term)
     """
 
     def must_sign(self, books: Books, operation: AgreeContract) -> Iterator[bytes]:
@@ -121,12 +121,12 @@ def _require_sound(books: Books, operation: AgreeContract, contract: Contract, p
 
 
 class SecureContractRule:
-    """Pledges units for what an account owes under a contract.
+    """Pledges units as collateral for an account's debts under a contract.
 
     who may     a side of the contract
     signed by   by
-    needs       a contract that has not ended; the amount among the free units; another side that may hold them; at
-                most 16 assets pledged by both sides
+    needs       a contract that has not ended; enough free units; a counterparty that may hold them; at most 16 assets
+                pledged by both sides
     changes     the amount moves from free to pledged
     refuses     (unknown_contract), contract_ended, not_permitted, bad_contract, ineligible, holder_limit, zero_amount,
                 insufficient_free, the guards
@@ -153,11 +153,11 @@ class SecureContractRule:
 
 
 class ReleaseCollateralRule:
-    """Gives back units that the other side has pledged.
+    """Releases collateral that the counterparty has pledged.
 
-    who may     the side that they secure
+    who may     the secured side
     signed by   by
-    needs       a contract that has not ended; the amount among what the other side has pledged
+    needs       a contract that has not ended; enough units pledged by the counterparty
     changes     the amount moves from pledged to its owner's free units
     refuses     (unknown_contract), contract_ended, not_permitted, zero_amount, insufficient_encumbered
     """
@@ -176,13 +176,12 @@ class ReleaseCollateralRule:
 
 
 class ExerciseContractRule:
-    """Uses a right today: a lender calls his loan back, or a buyer exercises his option before its last day.
+    """Exercises a right today: the lender calls a loan, or the buyer exercises an option early.
 
-    who may     who lends under a CLM; who bought an OPTNS that is not European
+    who may     the lender under a CLM; the buyer of an OPTNS that is not European
     signed by   by
-    needs       such a contract, running, whose right was not used before; that the loan was paid out, or the option
-                bought
-    changes     the contract goes on with the right used
+    needs       a running contract whose right is unused; the loan has been paid out, or the option purchased
+    changes     the right is exercised, and the contract continues
     refuses     (unknown_contract), contract_ended, not_permitted, bad_contract
     """
 
@@ -208,12 +207,12 @@ class ExerciseContractRule:
 
 
 class EndContractRule:
-    """Ends a contract before its time.
+    """Terminates a contract early.
 
     who may     both sides together
-    signed by   both, first who agreed on it as by
+    signed by   both sides, starting with the contract's ``by``
     needs       a contract that has not ended
-    changes     the contract is dissolved: both sides write off its debts, and what is pledged is free again
+    changes     the contract is dissolved, its debts are written off, and its collateral is released
     refuses     (unknown_contract), contract_ended, not_permitted
     """
 
@@ -230,13 +229,13 @@ class EndContractRule:
 
 
 class PublishValueRule:
-    """Says what a price or a rate is on a day.
+    """Publishes a price or rate for a day.
 
-    who may     everybody, or its successor in its name; the value counts where a contract names it
+    who may     any account, or its successor on its behalf; the value applies to contracts that name the publisher
     signed by   by
-    needs       a number in its shortest form; nothing else said for that day
-    changes     the value
-    refuses     not_permitted, bad_contract, identifier_used (naming what was said), retired
+    needs       a number in its shortest form; no other value published for that day
+    changes     the published value
+    refuses     not_permitted, bad_contract, identifier_used (naming the earlier value), retired
     """
 
     def must_sign(self, books: Books, operation: PublishValue) -> Iterator[bytes]:

@@ -96,16 +96,17 @@ class BondRow(PartRow):
 
 
 class ServiceBondRule:
-    """Lets the ledger pay a bond's coupons and redeem it, by its terms. Given again, it replaces the terms.
+    """Sets or replaces the terms by which the ledger pays a bond's coupons and redeems it.
 
     who may     an account of the issuer's party, with the asset's depository
     signed by   by, then the asset's depository
     needs       a security that has not matured; terms of a PAM (from version 5 on also LAM, NAM, ANN or LAX) in money
                 of the ledger, without fees, purchase or termination, with at most 1,000 events; a publisher, if the
                 rate floats; a first record date that has not ended
-    changes     the bond's terms; what earlier terms announced is withdrawn, unless its record day has ended
+    changes     the bond's terms; actions announced under earlier terms are withdrawn, unless their record date has
+                ended
     refuses     (unknown_register), not_permitted, unknown_asset, zero_amount, unknown_account, bad_action,
-                unknown_calendar, wrong_money, bad_contract (naming what does not fit)
+                unknown_calendar, wrong_money, bad_contract (naming the invalid term)
     """
 
     def must_sign(self, books: Books, operation: ServiceBond) -> Iterator[bytes]:

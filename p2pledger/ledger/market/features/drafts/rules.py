@@ -142,9 +142,9 @@ class PostDraftRule:
     signed by   by
     needs       a deadline within 30 days; well-formed operations in force, of at most 32,768 bytes together, none of
                 them about drafts; 1 to 16 accounts that must sign them; fewer than 256 open drafts of the party
-    changes     a new draft without signatures; its expiry in the queue
-    refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, and what the operations
-                refuse when they are asked who must sign
+    changes     a new draft without signatures; its expiry is scheduled
+    refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, and any refusal that arises
+                in determining the operations' signers
     """
 
     def __init__(self, must_sign: _MustSign) -> None:
@@ -196,12 +196,12 @@ def _operations_of(draft: PostDraft, place: BlockContext) -> list[Operation]:
 
 
 class SignDraftRule:
-    """Notes that an account agrees to a draft.
+    """Records an account's signature on a draft.
 
-    who may     an account that the draft asks
+    who may     an account whose signature the draft needs
     signed by   by
-    needs       an open draft, which lacks the signature of another account too
-    changes     the draft has this signature, as long as the account keeps its policy
+    needs       an open draft that also lacks another account's signature
+    changes     the draft has this signature until the account changes its policy
     refuses     unknown_draft, draft_ended, bad_draft, last_signature
     """
 
@@ -223,9 +223,9 @@ class SignDraftRule:
 class ExecuteDraftRule:
     """Ends a draft as executed. If one of its operations is refused, the draft stays open.
 
-    who may     an account that posted the draft or that it asks
-    signed by   by; the operations behind it by all who have not signed the draft
-    needs       an open draft, also before the transaction; its operations as the rest of the transaction
+    who may     the account that posted the draft, or one whose signature it needs
+    signed by   by; and, for the following operations, every account that has not signed the draft
+    needs       a draft that was open before the transaction and still is; its operations as the rest of the transaction
     changes     the draft ends
     refuses     (unknown_draft), (draft_ended), (bad_draft)
     """
@@ -241,7 +241,7 @@ class ExecuteDraftRule:
 class DeclineDraftRule:
     """Ends a draft as declined.
 
-    who may     an account that posted the draft or that it asks
+    who may     the account that posted the draft, or one whose signature it needs
     signed by   by
     needs       an open draft
     changes     the draft ends, with the reason

@@ -98,14 +98,14 @@ def _require_escrow(books: Books, identifier: bytes) -> EscrowRow:
 
 
 class OpenEscrowRule:
-    """Sets units aside for a beneficiary under conditions.
+    """Places units in escrow for a beneficiary.
 
-    who may     everybody for an account of his own
+    who may     any account owner
     signed by   account
-    needs       an unused salt; a beneficiary, another account; at least one condition; a threshold that the signers can
-                reach, if there are signers; an expiry to come, not before the time from which it may be fulfilled; the
-                amount among the free units
-    changes     the amount moves from free to escrowed; the escrow, and its expiry in the queue
+    needs       an unused salt; another account as the beneficiary; at least one condition; a threshold that the
+                signers, if any, can reach; a future expiry that is not before the earliest fulfilment; enough free
+                units
+    changes     the amount moves from free to escrowed; a new escrow, with its expiry scheduled
     refuses     not_permitted, zero_amount, unknown_account, same_account, unknown_asset, bad_escrow, identifier_used,
                 insufficient_free, the guards
     """
@@ -158,13 +158,13 @@ def _require_sound(operation: OpenEscrow, place: BlockContext) -> None:
 
 
 class FulfilEscrowRule:
-    """Shows that the conditions of an escrow are met.
+    """Releases an escrow whose conditions are met.
 
-    who may     everybody: the units go to the beneficiary
-    signed by   the signers that it names
-    needs       an open escrow whose time has not passed; every condition met; no order of authority over its units; a
-                beneficiary who may hold the asset
-    changes     the units move from escrowed to the beneficiary's free ones; the escrow is fulfilled
+    who may     anybody, since the units go to the beneficiary
+    signed by   the signers that the operation names
+    needs       an open escrow that has not expired; every condition met; no regulatory order over its units; a
+                beneficiary that may hold the asset
+    changes     the escrowed units become the beneficiary's free units; the escrow is fulfilled
     refuses     unknown_escrow, escrow_ended, not_permitted, conditions_unmet (naming the condition), the guards
     """
 
@@ -198,12 +198,12 @@ def _require_conditions(row: EscrowRow, operation: FulfilEscrow, place: BlockCon
 
 
 class ReturnEscrowRule:
-    """Gives the units of an escrow back before it expires: the beneficiary renounces.
+    """Returns escrowed units before expiry, because the beneficiary waives them.
 
     who may     the beneficiary
     signed by   by
     needs       an open escrow
-    changes     the units move from escrowed to their owners' free ones; the escrow is returned
+    changes     the escrowed units become their owners' free units; the escrow is returned
     refuses     unknown_escrow, escrow_ended, not_permitted
     """
 

@@ -56,9 +56,9 @@ class CancelTaskRule:
 
     who may     a party to the task, or an operator
     signed by   by, then every account that the task's object concerns
-    needs       a parked task whose parties are all known: of an offer, payment, escrow or order against a party or
-                account, or of an instruction unless it settles or clears it. Others are retried, or end with their
-                object
+    needs       a parked task whose parties are all known: a task of an offer, a payment, an escrow, an order against a
+                party or account, or an instruction (except its settlement or clearing). Other tasks must be retried, or
+                end with their object
     changes     the task is deleted
     refuses     (unknown_task), not_permitted
     """

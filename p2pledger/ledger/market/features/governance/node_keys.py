@@ -36,12 +36,13 @@ _PROPOSER: Final = "node keys"
 
 
 class GovernedSeatsRule(SetValidatorsRule):
-    """Seats the validators from an epoch on.
+    """Sets the validators from an epoch on.
 
     who may     anybody who has the approvals of a quorum
-    signed by   nobody but the payer of the fee; a quorum of the present validators has signed the seats themselves
-    needs       simplex; the epoch after the next, for which nothing is set yet; seats of keys that nobody has reported.
-                Under voted_powers: 1 to 64 changes that a proposal could make; approvals that pass its voting rule
+    signed by   only the fee payer; the operation carries the approvals of a quorum of the current validators
+    needs       simplex; the epoch after the next, with no validators set yet; no key that was reported for
+                equivocation. Under voted_powers: 1 to 64 changes that a proposal could make; approvals that pass its
+                voting rule
     changes     the validators of the epoch; the accounts of the seats' keys are opened. Under voted_powers: a new
                 accepted proposal, which makes these changes after its time lock
     refuses     wrong_engine, bad_epoch, bad_seats, too_few_approvals, identifier_used, bad_proposal, locks_out,
@@ -65,15 +66,14 @@ class GovernedSeatsRule(SetValidatorsRule):
 
 
 class GovernedActivationRule(ActivateRulesRule):
-    """Puts a later rules version into force from an epoch on.
+    """Activates a later rules version from an epoch on.
 
     who may     anybody who has the approvals of a quorum
-    signed by   nobody but the payer of the fee; a quorum of the present validators has signed the activation itself
-    needs       a greater version than those that are in force or activated; the epoch after the next, or a later one,
-                and one after those of the others. Under voted_powers: the next version; approvals that pass the voting
-                rule
-    changes     the rules by which blocks are executed from the first block of the epoch on. Under voted_powers: a new
-                accepted proposal, which activates them after its time lock
+    signed by   only the fee payer; the operation carries the approvals of a quorum of the current validators
+    needs       a version above all that are in force or activated; the epoch after the next or a later one, after the
+                epochs of earlier activations. Under voted_powers: the next version; approvals that pass the voting rule
+    changes     the rules version, from the first block of the epoch. Under voted_powers: a new accepted proposal, which
+                activates the version after its time lock
     refuses     bad_activation, too_few_approvals, identifier_used, bad_proposal
     """
 

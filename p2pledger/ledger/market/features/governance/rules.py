@@ -69,12 +69,12 @@ def _require_open(books: Books, place: BlockContext, identifier: bytes) -> Propo
 
 
 class ProposeRule:
-    """Puts changes of the network to the vote, after it has tried each option.
+    """Puts changes to the network to a vote, after a trial run of each option.
 
     who may     a voter
     signed by   by
-    needs       fewer than 8 pending proposals of this voter; 64 changes at most; a height to come; for several options
-                different names, and the ranked method for all of their questions; changes that are possible
+    needs       fewer than 8 pending proposals by this voter; at most 64 changes; a future height; for several options,
+                distinct names and the ranked method for all of their questions; changes that can be enacted
     changes     a new proposal with its voters, its voting rules and its deadline
     refuses     not_a_voter, identifier_used, bad_proposal, locks_out, bad_parameter, bad_seats, bad_activation,
                 bad_permission, wrong_engine, expelled, unknown_party, unknown_record, unknown_register,
@@ -121,7 +121,8 @@ class CastVoteRule:
 
     who may     a voter of the proposal
     signed by   by
-    needs       an open proposal before its deadline; no earlier vote; options of the proposal, each once at most
+    needs       an open proposal before its deadline; no earlier vote by this voter; a ranking of the proposal's options
+                without repeats
     changes     the proposal
     refuses     unknown_proposal, proposal_closed, not_a_voter, voted_twice, bad_proposal
     """
@@ -143,9 +144,9 @@ class CastVoteRule:
 
 
 class WithdrawProposalRule:
-    """Takes an open proposal back.
+    """Withdraws an open proposal.
 
-    who may     who made it
+    who may     the proposer
     signed by   by
     needs       an open proposal before its deadline
     changes     the proposal ends
@@ -168,7 +169,7 @@ class DecreeRule:
 
     who may     the designated operator, during its term
     signed by   by
-    needs       changes within its powers that are possible, and admit no reader
+    needs       changes that are within its powers, can be enacted, and admit no reader
     changes     a new proposal, marked as a decree
     refuses     beyond_powers, identifier_used, bad_proposal, as *propose*
     """

@@ -33,15 +33,14 @@ _PAGE_COST: Final = 16
 
 
 class SetHolderRulesRule:
-    """Says who may come to hold an asset, and how much of it; without any condition, ends that.
+    """Sets or removes the rules on who may acquire an asset, and how much of it.
 
     who may     the depository of the asset's register
     signed by   by
-    needs       countries as ISO 3166-1 writes them; before rules version 5 at most 20,000 holdings when rules begin
-                or end
-    changes     the rules, for what begins from now on; the flag HOLDERS; the sums, which are counted anew from what is
-                held when rules begin, and go when rules end; a scheduled task does that beyond 128 holdings, and new
-                rules get block_full until the old sums are gone
+    needs       ISO 3166-1 country codes; before rules version 5, at most 20,000 holdings when rules begin or end
+    changes     the holder rules, for new business; the flag HOLDERS; the holder totals, which are recounted when rules
+                begin and deleted when they end. Above 128 holdings a scheduled task does that, and new rules get
+                block_full until the old totals are deleted
     refuses     unknown_asset, not_permitted, bad_party, holder_limit
     """
 

@@ -36,14 +36,14 @@ __all__ = ["RULES"]
 
 
 class DescribeRule:
-    """Says what an asset is; while it is suspended, says it anew. It is suspended then.
+    """Sets the reference data of an asset, or replaces them while it is suspended. It leaves the asset suspended.
 
     who may     the depository of the asset's register
     signed by   by, then the asset's issuer
-    needs       the asset, also before the transaction; no description, or one that is suspended; CFI, MIC, ticker,
-                currency, name and days in order; an issue size that what is outstanding does not exceed (of a native
-                security: in all registers); a ticker and a name that look like no other instrument's
-    changes     the description; the flags INACTIVE and PERMISSIONED; whose ticker and name are
+    needs       an asset that existed before the transaction, and is undescribed or suspended; a valid CFI, MIC, ticker,
+                currency, name and dates; an issue size not below the outstanding units (in all registers, for a native
+                security); a ticker and a name that cannot be confused with another instrument's
+    changes     the description; the flags INACTIVE and PERMISSIONED; the ticker and name are reserved
     refuses     (unknown_asset), not_permitted, bad_description, above_issue_size, looks_alike
     """
 
@@ -109,7 +109,7 @@ class SetStatusRule:
     who may     the depository of the asset's register
     signed by   by
     needs       a description; to activate, an issuer that is accredited at the block's time
-    changes     the status, and the flag INACTIVE that repeats it
+    changes     the status, and the flag INACTIVE that mirrors it
     refuses     unknown_asset, not_permitted, unknown_record, not_accredited
     """
 
@@ -131,12 +131,13 @@ class SetStatusRule:
 
 
 class AccreditRule:
-    """Accredits an issuer up to a moment, or ends its accreditation by a moment that has passed.
+    """Accredits an issuer until a given time. A time in the past ends the accreditation.
 
     who may     a regulator, an operator or a depository
     signed by   by
-    needs       the issuer is a party; no accreditation by somebody else, unless a regulator or operator changes it
-    changes     the accreditation: its instruments may be activated, and issued, while it lasts. What is active stays so
+    needs       an issuer that is a party; no accreditation by another party, unless a regulator or operator changes it
+    changes     the accreditation; while it lasts, the issuer's instruments may be activated and issued. Active
+                instruments stay active
     refuses     not_permitted, unknown_party, already_registered
     """
 
@@ -155,12 +156,12 @@ class AccreditRule:
 
 
 class SetVenueRule:
-    """Switches a venue on or off for an asset.
+    """Enables or disables a venue for an asset.
 
     who may     the depository of the asset's register
     signed by   by
-    needs       the venue is a party of this role
-    changes     whether new instructions of the venue may name the asset; what is locked settles
+    needs       a party with the role venue
+    changes     whether the venue's new instructions may name the asset; locked instructions still settle
     refuses     unknown_asset, not_permitted, unknown_party, bad_party
     """
 

@@ -60,12 +60,12 @@ def statements_of(version: Readable, asset: bytes = b"") -> Iterator[tuple[bytes
 
 
 class ReconcileRule:
-    """States what the register behind a mirror held at the end of a day.
+    """Reports the end-of-day holdings of the external register behind a mirror.
 
-    who may     the depository in whose register the mirror is
+    who may     the depository whose register holds the mirror
     signed by   the depository
-    needs       a mirror; a day (UTC) that has begun, of which nothing was stated yet
-    changes     the statement is noted, beside what the ledger holds now
+    needs       a mirror; a day (UTC) that has begun and has no report yet
+    changes     the report is recorded together with the ledger's current total
     refuses     (unknown_asset, unknown_register), not_permitted, not_a_mirror, wrong_time, retired
     """
 

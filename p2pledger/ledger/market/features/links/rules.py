@@ -118,9 +118,9 @@ class AgreeLinkRule:
 
     who may     the depositories of the two registers, together
     signed by   the depository of source, then that of target
-    needs       two registers; an ISIN; a limit; an end to come, or none
-    changes     the link stands under these terms; what crossed before counts on
-    refuses     (unknown_register), zero_amount, no_link (a register has no link to itself), bad_isin, wrong_time,
+    needs       two registers; an ISIN; a limit; a future expiry, or none
+    changes     the link has these terms; earlier transfers still count against its limit
+    refuses     (unknown_register), zero_amount, no_link (if both registers are the same), bad_isin, wrong_time,
                 not_permitted
     """
 
@@ -148,12 +148,13 @@ class AgreeLinkRule:
 
 
 class EndLinkRule:
-    """Ends a link for new crossings. What stands in the other register stays there, and may go home by its own link.
+    """Closes a link to new transfers. Units in the other register stay there, and can return by a link in the opposite
+    direction.
 
     who may     the depository of either register, alone
     signed by   depository
-    needs       a link that stands
-    changes     nothing crosses by it any more
+    needs       an active link
+    changes     the link accepts no more transfers
     refuses     (unknown_register), not_permitted, expelled, no_link
     """
 
@@ -179,10 +180,10 @@ class CrossRule:
 
     who may     the owner, under a standing link for this instrument and direction
     signed by   account
-    needs       the asset in both registers, in the same units and of the same issuer, neither of them a mirror; a link
-                that stands; room below its limit; the amount free in the account
-    changes     free in the one register shrinks and in the other one grows; out of the one and in of the other grow;
-                the crossing is noted
+    needs       the asset in both registers, with the same precision and issuer, and a mirror in neither; an active link
+                with room under its limit; enough free units
+    changes     the free units move between the registers; the outgoing total of one and the incoming total of the other
+                increase; the transfer is recorded
     refuses     zero_amount, unknown_asset, no_link, is_mirror, above_link_limit, identifier_used, not_permitted,
                 insufficient_free, overflow, the guards of both assets
     """

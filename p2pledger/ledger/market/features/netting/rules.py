@@ -94,15 +94,15 @@ def _require_paid_up(books: Books, place: BlockContext, market: MarketRow, accou
 
 
 class SetNettingRule:
-    """Says how the instructions of a market settle.
+    """Sets whether and how a market nets its instructions.
 
-    who may     who made the market's calendar
+    who may     the creator of the market's calendar
     signed by   by; the central counterparty, if one is named
     needs       times within the calendar's hours; a money for cash netting, cover or a central counterparty; publishers
-                for eligible assets; to change more than the times: no members, nothing in the cycle, and no open
-                trade with the central counterparty; to change the money: no recorded losses; from rules version 5 on
-                at most 256 markets with terms
-    changes     the terms, and their version unless only the times change; an instruction that waits keeps its time
+                for eligible assets; to change more than the times: no members, an empty cycle, and no open trade with
+                the central counterparty; to change the money: no recorded losses; from rules version 5 on, at most 256
+                markets with terms
+    changes     the terms, and their version unless only the times change; waiting instructions keep their times
     refuses     not_permitted, unknown_calendar, unknown_asset, unknown_account, bad_netting
     """
 
@@ -170,11 +170,11 @@ def _require_sound(books: Books, calendar: CalendarRow, terms: SetNetting) -> No
 class JoinMarketRule:
     """Makes an account a member of a market, or changes its cap.
 
-    who may     everybody for an own account that has never been in default there
-    signed by   account; the market's central counterparty, else who made its calendar
-    needs       the market's money and the version of its terms; cover that is worth the cap; a cap that is not below
-                what the member owes, and is not lowered below the central counterparty's exposure; at most 1,024
-                members; of a new member, no order over its cover
+    who may     the owner of an account that has never defaulted in this market
+    signed by   account; the market's central counterparty, or otherwise the creator of its calendar
+    needs       the market's money and the version of its terms; cover worth at least the cap; a cap that is not below
+                the member's debts, and is not lowered below the central counterparty's exposure; at most 1,024 members;
+                for a new member, no regulatory order over its cover
     changes     the membership and its cap
     refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting, cap_without_cover, order_stops
     """
@@ -210,9 +210,9 @@ class JoinMarketRule:
 class PostCoverRule:
     """Pledges money or eligible securities to a market. They secure nothing before the account is a member.
 
-    who may     everybody for an own account
+    who may     any account owner
     signed by   account
-    needs       the market's money or an eligible asset; the free units
+    needs       the market's money or an eligible asset; enough free units
     changes     the units move from free to pledged
     refuses     unknown_calendar, bad_netting, not_permitted, zero_amount, insufficient_free, the guards
     """
@@ -230,12 +230,12 @@ class PostCoverRule:
 
 
 class WithdrawCoverRule:
-    """Takes back cover that the cap does not need.
+    """Withdraws cover that the cap does not require.
 
-    who may     everybody for an own account
+    who may     any account owner
     signed by   account
-    needs       no unpaid clearing debt; of a member: that it is not in default, and that the rest is worth its cap and
-                the central counterparty's exposure; of others: no open trade with the central counterparty
+    needs       no unpaid clearing debt; for a member: no default, and remaining cover worth its cap and the central
+                counterparty's exposure; for others: no open trade with the central counterparty
     changes     the units move from pledged to free
     refuses     unknown_calendar, bad_netting, not_permitted, zero_amount, unknown_asset, insufficient_encumbered,
                 cap_without_cover
@@ -260,12 +260,12 @@ class WithdrawCoverRule:
 
 
 class CloseCycleRule:
-    """Closes the open cycle of a market before its time.
+    """Closes a market's open netting cycle early.
 
-    who may     the market's central counterparty, else who made its calendar
+    who may     the market's central counterparty, or otherwise the creator of its calendar
     signed by   the same
     needs       a market that nets and is open for business; the number of its open cycle
-    changes     the cycle closes as due work, from the next block on
+    changes     scheduled tasks close the cycle, starting in the next block
     refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting, cycle_closed, wrong_time, quarantined
     """
 
@@ -291,13 +291,13 @@ class CloseCycleRule:
 
 
 class DeclareDefaultRule:
-    """Declares that a member has failed.
+    """Declares a member in default.
 
-    who may     the market's central counterparty, else who made its calendar
+    who may     the market's central counterparty, or otherwise the creator of its calendar
     signed by   the same
     needs       a member that is not in default yet
-    changes     by a task: its open trades with members are closed out, its creditors share its cover, unpaid
-                claims and gains become obligations, surplus cover returns, and its membership ends
+    changes     a scheduled task closes out its open trades with members, shares its cover among its creditors, turns
+                unpaid claims and gains into obligations, returns surplus cover, and ends the membership
     refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting
     """
 
@@ -318,7 +318,7 @@ class LeaveMarketRule:
     """Ends a membership. The account's open trades stay, without cover or guarantee.
 
     who may     a member that is not in default
-    signed by   account; the market's central counterparty, else who made its calendar
+    signed by   account; the market's central counterparty, or otherwise the creator of its calendar
     needs       no cash owed or due in the open cycle; no cycle that is closing; no unpaid clearing debt; no open trade
                 with the central counterparty
     changes     the membership ends, and the cover returns

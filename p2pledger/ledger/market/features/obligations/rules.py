@@ -45,7 +45,8 @@ class PayObligationRule:
 
     who may     the debtor, or another account of its party
     signed by   source
-    needs       the obligation's asset; at most the open amount, free in the source, which is not the creditor
+    needs       the obligation's asset; at most the outstanding amount; enough free units in the source, which must not
+                be the creditor
     changes     the amount moves to the creditor; the obligation shrinks or ends
     refuses     not_permitted, unknown_obligation, bad_obligation, zero_amount, same_account, insufficient_free, the
                 guards
@@ -71,8 +72,8 @@ class SetOffObligationsRule:
 
     who may     either of their two accounts
     signed by   by
-    needs       two obligations in one asset, the debtor of each being the creditor of the other; neither for a
-                customer; no regulatory order over either account in that asset
+    needs       two obligations in one asset, the debtor of each being the creditor of the other; neither owed to an
+                omnibus customer; no regulatory order over either account in that asset
     changes     both shrink by the smaller amount, so at least one ends
     refuses     unknown_obligation, not_permitted, bad_obligation, order_stops
     """

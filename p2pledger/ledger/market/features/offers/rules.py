@@ -68,14 +68,14 @@ def _require_offer(books: Books, identifier: bytes) -> OfferRow:
 
 
 class PlaceOfferRule:
-    """Offers lots of one asset for another; all that is given is set aside at once.
+    """Offers lots of one asset for another, and escrows the offered units.
 
-    who may     everybody for an account of his own
+    who may     any account owner
     signed by   by
-    needs       an unused salt; two assets; an expiry to come; all that is given among the free units
-    changes     what is given moves from free to escrowed; the offer, and its expiry in the queue
-    refuses     overflow, not_permitted, identifier_used, zero_amount, unknown_asset, unknown_account, self_trade,
-                late, insufficient_free, the guards
+    needs       an unused salt; two different assets; a future expiry; enough free units for all lots
+    changes     the offered units move from free to escrowed; a new offer, with its expiry scheduled
+    refuses     overflow, not_permitted, identifier_used, zero_amount, unknown_asset, unknown_account, self_trade, late,
+                insufficient_free, the guards
     """
 
     def must_sign(self, books: Books, operation: PlaceOffer) -> Iterator[bytes]:
@@ -127,12 +127,12 @@ def _expiry_ms(row: OfferRow) -> int:
 
 
 class TakeOfferRule:
-    """Takes lots of an offer: both sides change hands at once, or neither.
+    """Takes lots of an offer. Both assets are exchanged atomically.
 
-    who may     everybody for an account of his own; the one whom the offer names, if it names one
+    who may     any account owner, or only the counterparty that the offer names
     signed by   by
-    needs       an offer that has not expired, of another party, with so many lots left; the price among the free units
-    changes     the price to who made the offer, what it gives to who takes it; fewer lots, or no offer any more
+    needs       another party's unexpired offer with enough lots left; enough free units to pay the price
+    changes     the maker receives the price, and the taker the offered units; the offer shrinks or ends
     refuses     unknown_offer, not_permitted, late, not_a_participant, self_trade, expelled, insufficient_encumbered,
                 insufficient_free, the guards
     """
@@ -166,12 +166,12 @@ class TakeOfferRule:
 
 
 class WithdrawOfferRule:
-    """Takes back what of an offer nobody has taken.
+    """Withdraws the remaining lots of an offer.
 
-    who may     who made the offer
+    who may     the maker of the offer
     signed by   by
-    needs       the offer
-    changes     what is left moves from escrowed to free; there is no offer any more
+    needs       an open offer
+    changes     the remaining units move from escrowed to free; the offer ends
     refuses     not_permitted, unknown_offer, not_a_participant
     """
 

@@ -22,13 +22,13 @@ from p2pledger.primitives.schema.forms import Operation
 
 
 class TrustIssuerRule:
-    """Says whose claims about a topic count, or no longer.
+    """Grants or withdraws trust in an issuer's claims on a topic.
 
     who may     a regulator, an operator or a depository
     signed by   by
-    needs       the issuer is a party
-    changes     the trust: it begins, or ends for all claims of the issuer about the topic, those made before too
-    refuses     not_permitted, unknown_party, unknown_record (where there is no trust to end)
+    needs       an issuer that is a party
+    changes     trust begins or ends for all of the issuer's claims on the topic, including earlier ones
+    refuses     not_permitted, unknown_party, unknown_record (if there is no trust to withdraw)
     """
 
     def must_sign(self, books: Books, operation: TrustIssuer) -> Iterator[bytes]:
@@ -45,12 +45,12 @@ class TrustIssuerRule:
 
 
 class IssueClaimRule:
-    """States something about a party, or states it anew.
+    """Issues or replaces a claim about a party.
 
-    who may     a party that is trusted in the topic
+    who may     a party that is trusted on the topic
     signed by   issuer
-    needs       the subject is a party or an account; a moment of expiry that has not passed, or none; about the topic
-                country, a country as its value
+    needs       a party or an account as the subject; a future expiry, or none; for the topic ``country``, a country
+                code as the value
     changes     the claim, from this block on
     refuses     not_permitted, unknown_account, bad_party
     """
@@ -74,12 +74,12 @@ class IssueClaimRule:
 
 
 class RevokeClaimRule:
-    """Takes a claim back.
+    """Revokes a claim.
 
-    who may     the party that made it, trusted or not; its successor, if a vote has named one
+    who may     the party that issued it, trusted or not, or its successor if a vote has named one
     signed by   issuer
-    needs       a claim of the issuer about subject and topic
-    changes     the claim goes
+    needs       a claim by the issuer with this subject and topic
+    changes     the claim is deleted
     refuses     not_permitted, expelled, unknown_record
     """
 

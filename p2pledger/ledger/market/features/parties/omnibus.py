@@ -26,10 +26,10 @@ class AllocateRule:
 
     who may     a depository, broker or bank that owns the account
     signed by   the account's owner
-    needs       an omnibus account; an active asset; beneficiaries that are parties; the amount in the share of the
-                source, or free in the account and nobody's share; no order over the source, or over so much of the
-                account that the rest is smaller; a target that may hold the asset
-    changes     the shares, and the sums of holders of a counted asset; no unit moves
+    needs       an omnibus account; an active asset; beneficiaries that are parties; enough units in the source's share,
+                or for the house enough free, unallocated units; no regulatory order over the source, and enough units
+                outside any order over the account; a target that may hold the asset
+    changes     the shares, and the holder totals of an asset with holder rules; no units move
     refuses     (bad_custody), zero_amount, same_account, unknown_asset, not_permitted, unknown_party, inactive,
                 insufficient_allocation, order_stops, ineligible, holder_limit
     """

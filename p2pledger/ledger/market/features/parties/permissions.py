@@ -28,15 +28,14 @@ from p2pledger.primitives.schema.forms import Operation
 
 
 class SetPermissionRule:
-    """Sets a permission, or sets it anew.
+    """Creates or replaces a permission.
 
     who may     an operator; the depository of the register that is the permission's scope
     signed by   by
-    needs       a party that exists, a register that exists, where they are named; operations that permissions can
-                concern: transfer, lock, issue, redeem, and those of the market save those that supervise or set
-                permissions; fewer than 256 others; a name that is free or was given by the same
-                party
-    changes     the permission; the flag PERMISSIONED of the assets that it covers, or covered, by a plain operation
+    needs       an existing party and register, if named; operations that permissions can cover: transfer, lock, issue,
+                redeem, and the market's operations except those that supervise or set permissions; fewer than 256 other
+                permissions; a name that is unused or belongs to the same party
+    changes     the permission; the flag PERMISSIONED of the assets whose basic operations it covers or used to cover
     refuses     unknown_register, not_permitted, unknown_party, bad_permission, already_registered
     """
 
@@ -51,12 +50,12 @@ class SetPermissionRule:
 
 
 class DropPermissionRule:
-    """Takes a permission away.
+    """Removes a permission.
 
     who may     the party that set it; an operator, unless governance has set it
     signed by   by
     needs       a permission of this name
-    changes     the permission goes; the flag PERMISSIONED of the assets that no other one covers
+    changes     the permission is deleted; assets that no other permission covers lose the flag PERMISSIONED
     refuses     unknown_record, not_permitted, already_registered
     """
 

@@ -65,16 +65,16 @@ _TOP: Final = frozenset({Role.BANK, Role.DEPOSITORY})
 
 
 class RegisterPartyRule:
-    """Makes an account a party, or changes the entry of one.
+    """Registers an account as a party, or updates its entry.
 
     who may     an operator; a depository for the roles venue, issuer, bank, broker and investor
     signed by   sponsor, then party
-    needs       an account that belongs to no other party; an entry that nobody made yet, or that this sponsor made, or
-                any entry for an operator; a name in printable characters; an LEI with its check digits (02 to 98 from
-                rules version 4 on) that no other party has (none for one who is an investor only); a country; roles
-                that differ from the present ones by roles that the sponsor may give; a name that looks like no other
-                party's. Under voted_powers: no change of an office, nor of roles that the genesis or a vote has set
-    changes     the entry of the party; whose its name and its LEI are
+    needs       an account that belongs to no other party; a new entry, one made by this sponsor, or any entry if the
+                sponsor is an operator; a printable name that cannot be confused with another party's; a unique LEI with
+                valid check digits (02 to 98 from rules version 4 on), optional for a pure investor; a country; only
+                role changes that the sponsor may make. Under voted_powers: no change to an office, or to roles set by
+                the genesis or a vote
+    changes     the party's entry; its name and LEI are reserved
     refuses     not_permitted, unknown_account, already_registered, bad_party, looks_alike
     """
 
@@ -134,16 +134,16 @@ def _require_sound(operation: RegisterParty, rules_version: int) -> tuple[str, .
 
 
 class RegisterAccountRule:
-    """Says whose an account is, and who keeps it.
+    """Registers the owner and custodian of an account.
 
     who may     a depository, broker or bank as the custodian
     signed by   account, then owner, then custodian
-    needs       an account without an owner, which is no other party; parties as owner and custodian; owner and
-                custodian in roles that the tier allows; for an omnibus account a broker, bank or depository as the
-                owner; an upper account of the custodian in a higher tier, or a depository or bank as the custodian;
-                fewer than 4,096 accounts of the owner, so that orders over it reach them all
-    changes     the owner; the flag OMNIBUS; what the account holds of counted assets counts as its owner's; orders over
-                the owner reach the account
+    needs       an account that has no owner and is not another party; an owner and a custodian that are parties, with
+                roles that the tier allows; for an omnibus account, a broker, bank or depository as the owner; an upper
+                account of the custodian in a higher tier, unless the custodian is a depository or bank; fewer than
+                4,096 accounts of the owner, so that a regulatory order can cover them all
+    changes     the owner; the flag OMNIBUS; the account's holdings count towards the owner's holder limits; regulatory
+                orders over the owner cover the account
     refuses     not_permitted, unknown_account, already_registered, unknown_party, bad_custody, order_stops
     """
 

@@ -36,14 +36,13 @@ from p2pledger.primitives.schema.forms import Operation
 
 
 class AuthoriseMoneyRule:
-    """Admits an asset as base money or as a bank's money, or changes the terms of one that is admitted.
+    """Authorises an asset as base money or bank money, or changes its terms.
 
     who may     a central bank: for its own base money, and for bank money whose reserves are in its base money
     signed by   central_bank, then the asset's issuer, then for bank money reserve_account
     needs       an asset that is money; for bank money: base money of the same currency and precision, a reserve account
-                of the bank, an attestor who is somebody else, a greatest age
-    changes     the asset is authorised; it is not unapproved any more; under a new greatest age the last attestation
-                serves no more
+                of the bank, an independent attestor, and a maximum age for attestations
+    changes     the asset is authorised, and no longer unapproved; a new maximum age invalidates the last attestation
     refuses     (unknown_asset), not_permitted, wrong_money, unknown_money, unknown_account
     """
 
@@ -117,13 +116,13 @@ class AuthoriseMoneyRule:
 
 
 class AttestRule:
-    """States the deposits that stand behind a bank's money at a moment.
+    """Attests the deposits that back a bank's money at a given time.
 
     who may     the attestor whom the money's authorisation names
     signed by   the attestor
-    needs       authorised bank money; a moment after that of the last attestation and of the last change of its
-                greatest age, and not after the block's
-    changes     what the bank may have in circulation when it mints
+    needs       authorised bank money; a time after the last attestation and the last change of the maximum age, and not
+                after the block's time
+    changes     the limit up to which the bank may mint
     refuses     (unknown_money, wrong_money), not_permitted, wrong_time
     """
 
@@ -147,12 +146,12 @@ class AttestRule:
 
 
 class QuarantineRule:
-    """Stops new uses of a failed bank's money, or lifts that.
+    """Blocks new use of a failed bank's money, or lifts the block.
 
     who may     the central bank of the currency, or a regulator
     signed by   authority
     needs       authorised bank money
-    changes     the money is quarantined, or not any more; trades locked in it settle or are held, as it says
+    changes     the quarantine begins or ends; locked trades in the money settle or are held, as the operation specifies
     refuses     not_permitted, unknown_money, wrong_money
     """
 
@@ -174,13 +173,13 @@ class QuarantineRule:
 
 
 class SetPaymentPolicyRule:
-    """Says whether a currency may be paid with in authorised money alone.
+    """Sets whether payments in a currency must use authorised money.
 
     who may     the central bank of the currency
     signed by   central_bank
     needs       base money of the central bank in the currency
-    changes     on: money of the currency that is not authorised becomes unapproved, also what is defined later;
-                off: it is not any more
+    changes     when on, all unauthorised money of the currency is marked unapproved, including money defined later;
+                when off, the marks are removed
     refuses     not_permitted, wrong_money
     """
 

@@ -289,14 +289,14 @@ def retry_payment(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 class PayAcrossRule:
-    """Pays a customer of another bank: burns here, moves reserves, mints there; or waits for reserves.
+    """Pays a customer of another bank, or queues the payment until reserves suffice.
 
-    who may     whoever holds authorised bank money, if permissions allow it
+    who may     any holder of authorised bank money, subject to permissions
     signed by   payer
-    needs       money of two banks with reserves in the same base money, neither under quarantine; the payee; the amount
-                free in the payer's account; a moment to come until which it may wait (0: for a day)
-    changes     settled: redeemed of the one money and issued of the other grow, reserves move between the banks;
-                waiting: the amount goes from free to pending, and the payment into the queue
+    needs       money of two banks with reserves in the same base money, neither under quarantine; an existing payee;
+                enough free units; a future expiry (0: one day)
+    changes     if it settles, the payer's money is redeemed, the payee's is issued, and reserves move between the
+                banks; if it is queued, the amount moves from free to pending
     refuses     zero_amount, wrong_money, unknown_account, unknown_money, quarantined, wrong_time, identifier_used,
                 not_permitted, short_reserves (if it may not wait), insufficient_free, overflow, the guards
     """
@@ -369,13 +369,13 @@ def _require_waiting(books: Books, account: bytes, identifier: bytes) -> Payment
 
 
 class ReleasePaymentRule:
-    """Tries a waiting payment now, with those that waited before it.
+    """Retries a queued payment now, together with those ahead of it.
 
-    who may     its payer, or the bank whose money it is in (the issuer)
+    who may     the payer, or the bank that issues the money
     signed by   account
-    needs       a payment that waits, and reserves for it and for all before it (at most 64 are made at once)
-    changes     as pay_across when it is settled, for each of them; one before it that may not be made is returned
-    refuses     unknown_payment, payment_over, not_permitted, short_reserves, and what pay_across is refused for
+    needs       a queued payment; reserves for it and for all payments ahead of it (at most 64 settle at once)
+    changes     each payment settles as under pay_across; an earlier one that is no longer allowed is returned
+    refuses     unknown_payment, payment_over, not_permitted, short_reserves, and the refusals of pay_across
     """
 
     def must_sign(self, books: Books, operation: ReleasePayment) -> Iterator[bytes]:
@@ -392,13 +392,13 @@ class ReleasePaymentRule:
 
 
 class CancelPaymentRule:
-    """Returns a waiting payment to its payer.
+    """Returns a queued payment to its payer.
 
-    who may     its payer, or the bank whose money it is in (the issuer)
+    who may     the payer, or the bank that issues the money
     signed by   account
-    needs       a payment that waits
-    changes     the amount goes from pending to free, the payment leaves the queue
-    refuses     unknown_payment, payment_over, not_permitted, the guards of orders
+    needs       a queued payment
+    changes     the amount moves from pending to free, and the payment leaves the queue
+    refuses     unknown_payment, payment_over, not_permitted, the guard of regulatory orders
     """
 
     def must_sign(self, books: Books, operation: CancelPayment) -> Iterator[bytes]:

@@ -59,8 +59,8 @@ class PortHoldingRule:
 
     who may     a customer of an expelled member
     signed by   customer, then the owner of the target
-    needs       an omnibus account of an expelled member; as the target an account of the customer, or an omnibus
-                account whose owner may allocate; a share that no order reaches
+    needs       an omnibus account of an expelled member; as the target, an account of the customer or an omnibus
+                account whose owner may allocate; no regulatory order over the share
     changes     the units move; in an omnibus account they become the customer's share again
     refuses     bad_custody, insufficient_allocation, not_permitted, order_stops, the guards except that of holders
     """

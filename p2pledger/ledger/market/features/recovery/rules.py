@@ -124,11 +124,11 @@ def pending_recovery(books: Books, account: bytes) -> RecoveryRow | None:
 class SetRecoveryRule:
     """Sets the recovery policy of an account.
 
-    who may     whoever acts for the account
+    who may     the account's signers
     signed by   account
     needs       a threshold that the guardians can reach; guardians for which the account's own keys cannot sign
-    changes     the recovery policy: at once if there is none, else after the present time lock, and never while a
-                recovery runs; a change that was waiting is dropped
+    changes     the recovery policy: at once if there is none, otherwise after the current time lock, and never during a
+                recovery; any pending change is dropped
     refuses     bad_recovery, unknown_account
     """
 
@@ -155,10 +155,10 @@ class SetRecoveryRule:
 class StartRecoveryRule:
     """Starts the time lock after which an account has new keys.
 
-    who may     as many guardians of the account as its threshold asks for
+    who may     a threshold of the account's guardians
     signed by   guardians
-    needs       no pending order; to suspend, a recovery policy that allows it
-    changes     a pending recovery, in the place of an earlier one; with suspend the present keys stop at once
+    needs       no pending recovery ordered by regulators; to suspend the keys, a recovery policy that allows it
+    changes     a pending recovery, which replaces any earlier one; with suspend, the current keys stop working at once
     refuses     bad_recovery
     """
 
@@ -181,10 +181,10 @@ class StartRecoveryRule:
 class OrderRecoveryRule:
     """Starts the time lock after which an account has new keys and no guardians.
 
-    who may     two regulators who are different parties, neither of them the account's
+    who may     two regulators of different parties, neither of them the account's own
     signed by   authority, then approver
     needs       an account that casts no validator's vote, in this epoch or in one whose seats are set
-    changes     a pending recovery, in the place of an earlier one; suspended keys stay suspended
+    changes     a pending recovery, which replaces any earlier one; suspended keys stay suspended
     refuses     not_permitted, unknown_account, second_approver, bad_recovery
     """
 
@@ -206,11 +206,11 @@ class OrderRecoveryRule:
 class CancelRecoveryRule:
     """Stops a pending recovery.
 
-    who may     two regulators; unless it is an order, also the account with one guardian, or as many guardians as
-                the threshold asks for
+    who may     two regulators; unless regulators ordered the recovery, also the account with one guardian, or a
+                threshold of the guardians
     signed by   by
     needs       a pending recovery of this number
-    changes     the recovery ends; suspended keys work again; a change of guardians whose time has come takes effect
+    changes     the recovery ends; suspended keys work again; a change of guardians that is due takes effect
     refuses     no_recovery, bad_recovery
     """
 

@@ -70,11 +70,12 @@ class CloseOutReposRule:
 
     who may     a side of a master agreement whose other side is in default; both sides together at any time
     signed by   by, then other if it is agreed
-    needs       a repurchase, a margin call or a debt that the other side has missed beyond its deadline; fresh prices,
-                and prices obtained within the tolerance of them; if it is agreed, only a price for each security, and
-                no order over what is pledged
-    changes     all open repos are closed out; the net debtor's pledges go to the other side up to the sum, margin
-                first, unless by is the debtor and has the money free; all other pledges are free; the rest is a debt
+    needs       a repurchase, margin call or debt that the other side has missed beyond its deadline; fresh prices, and
+                obtained prices within the tolerance; for an agreed close-out, only a price for each security and no
+                regulatory order over the pledged units
+    changes     all open repos are closed out; the net debtor's pledges pass to the other side up to the net sum, margin
+                first, unless ``by`` is the debtor and has enough free money; all other pledges are released; any
+                remainder becomes a debt
     refuses     unknown_repo, bad_repo, not_permitted, order_stops, stale_price, unknown_asset, the guards
     """
 

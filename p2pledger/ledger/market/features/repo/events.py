@@ -96,13 +96,14 @@ def _with_collateral(prices: Prices, place: BlockContext, row: RepoRow, asset: b
 
 
 class RepriceRepoRule:
-    """Changes the cash of a repo to what its collateral is worth, or its collateral to what covers the cash.
+    """Adjusts a repo's cash to the value of its collateral, or its collateral to cover the cash.
 
     who may     both sides together
     signed by   seller, then buyer
-    needs       an open repo, and no plain pledge if cash is to change; a fresh price; the difference free
-    changes     cash (rounded down) or collateral (rounded up); if the repo has started, the difference moves at once;
-                interest so far stays owed
+    needs       an open repo, which must not be a plain pledge if the cash changes; a fresh price; enough free units for
+                the difference
+    changes     the cash (rounded down) or the collateral (rounded up); if the repo has started, the difference moves at
+                once; accrued interest remains owed
     refuses     (unknown_repo), bad_repo, not_permitted, stale_price, overflow, order_stops, insufficient_free, the
                 guards
     """
@@ -136,11 +137,11 @@ class SubstituteRepoRule:
 
     who may     both sides together
     signed by   seller, then buyer
-    needs       an open repo; an eligible security that the buyer may hold; fresh prices; afterwards no shortfall of the
-                seller above the threshold, or before the start collateral that covers the cash
-    changes     the collateral; if the repo has started, the old goes back as the new comes
-    refuses     (unknown_repo), bad_repo, not_permitted, ineligible, holder_limit, stale_price, overflow,
-                order_stops, insufficient_free, the guards, margin_short
+    needs       an open repo; an eligible security that the buyer may hold; fresh prices; no resulting shortfall of the
+                seller above the threshold or, before the start, collateral that covers the cash
+    changes     the collateral; if the repo has started, old and new collateral are exchanged atomically
+    refuses     (unknown_repo), bad_repo, not_permitted, ineligible, holder_limit, stale_price, overflow, order_stops,
+                insufficient_free, the guards, margin_short
     """
 
     def must_sign(self, books: Books, operation: SubstituteRepo) -> Iterator[bytes]:
@@ -163,12 +164,12 @@ class SubstituteRepoRule:
 
 
 class ChangeRepoRateRule:
-    """Agrees on another rate from a day on. Given again before that day, it replaces what was agreed.
+    """Changes the rate from a given day. Repeated before that day, it replaces the earlier change.
 
     who may     both sides together
     signed by   seller, then buyer
-    needs       an open repo that is not to be rolled; a business day to come, from its start to before its end; no
-                order over what the seller has pledged
+    needs       an open repo with no agreed roll; a future business day, on or after its start and before its end; no
+                regulatory order over the seller's pledged units
     changes     on that day a new repo replaces it and takes over its interest; nothing moves
     refuses     (unknown_repo), bad_repo, not_permitted, order_stops, overflow
     """
@@ -191,8 +192,8 @@ class RollRepoRule:
 
     who may     both sides together
     signed by   seller, then buyer
-    needs       an open repo with an end, whose rate is not about to change; a business day after that end; no order
-                over what the seller has pledged
+    needs       an open repo with an end date and no pending rate change; a business day after that date; no regulatory
+                order over the seller's pledged units
     changes     at its end the interest is paid, and a new repo with the same cash, rate and collateral replaces it
     refuses     (unknown_repo), bad_repo, not_permitted, order_stops
     """
@@ -214,9 +215,10 @@ class EndRepoRule:
 
     who may     both sides together; either side for a repo without an end; the buyer to release a plain pledge
     signed by   by if it is named, else seller, then buyer
-    needs       an open repo; a business day to come that is not after its end; no day with a notice or a release
-    changes     its end; a roll is dropped; a repo that would not have started before that day is cancelled; a released
-                pledge ends at once, and its units are free
+    needs       an open repo; a future business day that is not after its end, except that a notice or release names no
+                day
+    changes     the end date; an agreed roll is dropped; a repo that would not have started before that day is
+                cancelled; a released pledge ends at once, and its units become free
     refuses     (unknown_repo), bad_repo, not_permitted
     """
 
@@ -250,8 +252,8 @@ class DeliverRepoPartRule:
 
     who may     both sides together
     signed by   seller, then buyer
-    needs       a repo whose start or end is due today or late; fewer units of its collateral than it has; an unused
-                salt; that part of collateral and cash free
+    needs       a repo whose start or end is due today or overdue; less than all of its collateral; an unused salt;
+                enough free collateral and cash for the part
     changes     the repo shrinks to the part, with cash pro rata rounded down, and settles; the rest is a new repo of
                 the same package with the same deadline
     refuses     (unknown_repo), bad_repo, not_permitted, identifier_used, insufficient_free, the guards
@@ -280,12 +282,12 @@ class DeliverRepoPartRule:
 
 
 class PairOffReposRule:
-    """Ties two repos together: whenever both are due, they settle net, both or neither.
+    """Pairs two repos, so that they settle net and atomically whenever both are due.
 
     who may     both sides together
     signed by   seller, then buyer
     needs       two open repos under one agreement, in the same security, that are next due on the same day
-    changes     they are paired, and of one package; an earlier pairing of either is dropped
+    changes     the repos are paired, and join one package; any earlier pairing of either is dropped
     refuses     (unknown_repo), bad_repo, not_permitted
     """
 

@@ -62,13 +62,13 @@ _MOST_PIECES: Final = 64
 
 
 class AgreeRepoTermsRule:
-    """Makes the master agreement of two accounts in one money. Given again, it replaces the terms.
+    """Creates or replaces the master agreement of two accounts in one money.
 
-    who may     everybody for accounts of his own
+    who may     any account owner
     signed by   by, then other
-    needs       two accounts; money; each eligible security once; haircuts and a price tolerance from 0 % to below
-                100 %; a year of 360 or 365 days; in an amendment, all collateral in use still eligible, and no order
-                over what is pledged
+    needs       two accounts; an asset that is money; each eligible security once; haircuts and a price tolerance from 0
+                % to below 100 %; a year of 360 or 365 days; for an amendment, all collateral in use still eligible, and
+                no regulatory order over the pledged units
     changes     the agreement; it is valued in the next block
     refuses     not_permitted, same_account, unknown_account, unknown_calendar, unknown_asset, wrong_money, bad_repo,
                 order_stops
@@ -119,9 +119,10 @@ class OpenRepoRule:
     who may     the sides of a master agreement
     signed by   seller, then buyer
     needs       an unused salt; eligible collateral that the buyer may hold and that covers the cash at a fresh price;
-                business days to come, the end after the start; at most 64 pieces, and 256 open repos of the two; no
-                order over what the seller has pledged under the agreement, nor the buyer if title passes
-    changes     a repo for each piece, with its share of the cash; their start is in the queue
+                future business days, with the end after the start; at most 64 pieces, and 256 open repos between the
+                two accounts; no regulatory order over the seller's pledges under the agreement, nor over the buyer's if
+                title passes
+    changes     a repo for each piece, with its share of the cash; their start is scheduled
     refuses     unknown_repo, bad_repo, identifier_used, zero_amount, ineligible, holder_limit, stale_price, overflow,
                 margin_short, not_permitted, order_stops
     """
@@ -170,9 +171,9 @@ class MoveRepoMarginRule:
 
     who may     a side of the agreement
     signed by   by
-    needs       to pledge: something open under the agreement, and its money or an eligible security with a fresh price
-                that the other side may hold; to withdraw: full cover afterwards, at fresh prices
-    changes     the amount moves between free and pledged; a call that it meets is dropped
+    needs       to pledge: open business under the agreement, and its money or an eligible security that has a fresh
+                price and that the other side may hold; to withdraw: full cover afterwards, at fresh prices
+    changes     the amount moves between free and pledged; a margin call that is now met ends
     refuses     unknown_repo, bad_repo, not_permitted, zero_amount, ineligible, holder_limit, insufficient_free,
                 insufficient_encumbered, the guards, stale_price, margin_short
     """

@@ -71,15 +71,15 @@ __all__ = ["RULES"]
 
 
 class InstructRule:
-    """Enters a settlement instruction, with all of its legs or the first of them.
+    """Enters a settlement instruction, with all or the first of its legs.
 
-    who may     anybody; from a venue: a party with the role of venue, in securities that are admitted to it
+    who may     anybody; with origin venue, only a party with that role, in securities admitted to it
     signed by   by
-    needs       an unused salt; a counterparty that is not by; a settlement day to come, or from rules version 5 on,
-                between two parties, one of the last 20 business days; legs between existing accounts
-    changes     the instruction, its legs, its participants, its item in the queue; with all legs there it is accepted,
-                and matched with a waiting instruction of the counterparty, if one says the same; it is rejected if an
-                account in its legs has defaulted in its market
+    needs       an unused salt; a counterparty other than ``by``; a settlement date that has not passed or, from rules
+                version 5 on and between two parties, one of the last 20 business days; legs between existing accounts
+    changes     a new instruction with its legs, participants and scheduled task. Once complete, it is accepted and
+                matched with any equal waiting instruction of the counterparty. It is rejected if an account in its legs
+                has defaulted in its market
     refuses     not_permitted, expelled, identifier_used, before_window, unknown_account, self_trade, unknown_calendar,
                 bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
                 venue_off, over_limit
@@ -148,11 +148,11 @@ def _may_be_overdue(operation: Instruct, calendar: CalendarRow, place: BlockCont
 
 
 class AddLegsRule:
-    """Adds the next legs to an instruction whose legs are not all there.
+    """Adds the next legs to an incomplete instruction.
 
-    who may     who made the instruction
+    who may     the instruction's sender
     signed by   by
-    needs       an instruction that lacks legs; the number of the next leg; the settlement day still to come
+    needs       an incomplete instruction; the number of its next leg; a settlement date that has not passed
     changes     the legs, the participants; with the last leg the instruction is entered, as under *instruct*
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, bad_legs, expelled,
                 for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off; with the last one:
@@ -175,13 +175,13 @@ class AddLegsRule:
 
 
 class AffirmRule:
-    """Agrees, for one account, to all legs of an instruction. Twice is once.
+    """Affirms all legs of an instruction for one account. It is idempotent.
 
-    who may     a participant: the counterparty, and everybody who gives
+    who may     a participant: the counterparty, or any deliverer
     signed by   account
-    needs       an accepted instruction that is not locked; the digest over its days and all of its legs, or from
-                rules version 5 on all but the fees of other parties
-    changes     the participant's row; the instruction is matched if this was the agreement that it waited for
+    needs       an accepted instruction that is not locked; the digest of its dates and all of its legs, which from
+                rules version 5 on may omit other parties' fees
+    changes     the participant's affirmation; the instruction is matched if it was waiting for this one
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
                 bad_legs, bad_netting, expelled, over_limit
     """
@@ -222,7 +222,7 @@ class AffirmRule:
 
 
 class SetHoldRule:
-    """Holds an instruction back from settling, or lets it go on. A hold of one participant is enough.
+    """Puts an instruction on hold, or releases the hold. One participant's hold prevents settlement.
 
     who may     a participant
     signed by   party
@@ -254,14 +254,13 @@ class SetHoldRule:
 class CancelRule:
     """Cancels an instruction, or agrees to its cancellation.
 
-    who may     before it is matched who made it; after that both parties, or, where no counterparty is named or a venue
-                instructed it, every participant; all of them are needed. From rules version 4 on the sides of a
-                venue's failing trade do not need the venue
+    who may     before matching, the sender alone; afterwards both parties together, or all participants if no
+                counterparty is named or a venue sent it. From rules version 4 on, the sides of a venue's failing trade
+                do not need the venue
     signed by   by
     needs       an instruction that is not locked
-    changes     the participant's wish; with the last one needed the instruction is cancelled, and leaves the queue
-    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
-                not_a_participant
+    changes     the participant's request is recorded; the last required one cancels the instruction
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable
     """
 
     def must_sign(self, books: Books, operation: Cancel) -> Iterator[bytes]:
@@ -303,12 +302,12 @@ def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: Ins
 
 
 class AuthoriseVenueRule:
-    """Lets a venue's instructions move what an account holds without its affirming each of them, or ends that.
+    """Grants or revokes a venue's authority to move an account's units without an affirmation.
 
-    who may     everybody for an account of his own
+    who may     any account owner
     signed by   account
     needs       a party with the role of venue
-    changes     the authority, for instructions that come after it
+    changes     the authority, for later instructions
     refuses     not_permitted, unknown_account
     """
 

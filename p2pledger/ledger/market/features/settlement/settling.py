@@ -330,14 +330,14 @@ def _require_part(books: Books, identifier: bytes, account: bytes) -> None:
 
 
 class LockInstructionRule:
-    """Judges an instruction and reserves everything that it moves. From here on it is irrevocable.
+    """Validates an instruction and reserves all of its units, which makes it irrevocable.
 
     who may     a participant; a venue for its own instructions only
     signed by   by
-    needs       an accepted, matched instruction, affirmed by all participants and held by none; a calendar whose
-                cut-off has not passed; permission, venue and eligibility for every leg; the free units of every giver
-    changes     what is given moves from free to settling; the moment, the rules' version and the calendar's times are
-                written; it is due at its settlement time
+    needs       an accepted, matched instruction that all participants have affirmed and none holds; a cut-off that has
+                not passed; permission, venue and eligibility for every leg; enough free units of every deliverer
+    changes     the units move from free to settling; the time, rules version and calendar times are recorded;
+                settlement is scheduled
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, irrevocable, instruction_closed,
                 bad_legs, not_matched, on_hold, late, venue_off, not_permitted, insufficient_free, the guards
     """
@@ -356,14 +356,15 @@ class LockInstructionRule:
 
 
 class SettleRule:
-    """Settles an instruction, all legs or none; locks it first where it is not locked.
+    """Settles all legs of an instruction atomically, locking it first if necessary.
 
     who may     a participant; a venue for its own instructions only
     signed by   by
-    needs       what *lock_instruction* needs, unless it is locked; the opening of its settlement day
-    changes     all units to their takers; the instruction is settled, and final
+    needs       the requirements of *lock_instruction*, unless it is locked; the market has opened on its settlement
+                date
+    changes     all units move to their receivers; the instruction is settled, and final
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, as
-                *lock_instruction*, too_early, quarantined, orders of authority
+                *lock_instruction*, too_early, quarantined, the guard of regulatory orders
     """
 
     def must_sign(self, books: Books, operation: Settle) -> Iterator[bytes]:

@@ -102,11 +102,11 @@ class DecisionRow(PartRow):
 
 
 class AttestLatencyRule:
-    """Records how long blocks took at a validator, in place of what it attested before.
+    """Records a validator's block latency, replacing its earlier attestation.
 
-    who may     a validator of the present epoch
+    who may     a validator of the current epoch
     signed by   the account of its node key
-    needs       the height at which the present period began; 0 unless capacity is elastic
+    needs       the height at which the current period began, or 0 if capacity is not elastic
     changes     its attestation
     refuses     not_permitted, wrong_time
     """

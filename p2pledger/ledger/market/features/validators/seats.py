@@ -34,11 +34,11 @@ _EVIDENCE_OF: Final = {
 
 
 class SetValidatorsRule:
-    """Seats the validators from an epoch on.
+    """Sets the validators from an epoch on.
 
     who may     anybody who has the approvals of a quorum
-    signed by   nobody but the payer of the fee; a quorum of the present validators has signed the seats themselves
-    needs       simplex; the epoch after the next, for which nothing is set yet; seats of keys that nobody has reported
+    signed by   only the fee payer; the operation carries the approvals of a quorum of the current validators
+    needs       simplex; the epoch after the next, with no validators set yet; no key that was reported for equivocation
     changes     the validators of the epoch; the accounts of the seats' keys are opened
     refuses     wrong_engine, bad_epoch, bad_seats, too_few_approvals
     """
@@ -84,13 +84,13 @@ def approving_keys(approvals: tuple[tuple[bytes, bytes], ...], message: bytes, p
 
 
 class ReportRule:
-    """Puts on record that one key contradicted itself, and excludes it as soon as that can be.
+    """Records that a key equivocated, and excludes it as soon as possible.
 
     who may     anybody who has the evidence
-    signed by   nobody but the payer of the fee; the culprit has signed the two statements
-    needs       an engine whose members promise not to contradict themselves; a member as the culprit
-    changes     the record; under simplex the validators of the first epoch that is not fixed yet. Delegates (dpos) and
-                authorities (poa) are read without those on record.
+    signed by   only the fee payer; the offender has signed the two statements
+    needs       an engine that forbids equivocation; an offender that is a member
+    changes     the offence is recorded. Under simplex the offender loses its seat from the first epoch that is not
+                fixed yet; under dpos and poa at once
     refuses     wrong_engine, bad_evidence, already_reported
     """
 

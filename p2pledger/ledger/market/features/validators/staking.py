@@ -34,10 +34,10 @@ def issue_native(books: Books, account: bytes, amount: int) -> None:
 class PayRule:
     """Moves native money from one account to another.
 
-    who may     whoever owns native money
+    who may     the owner of the native money
     signed by   source
-    needs       the target; the amount in the source
-    changes     the native money of both
+    needs       an existing target; enough native money in the source
+    changes     the amount moves from the source to the target
     refuses     zero_amount, same_account, unknown_account, insufficient_native
     """
 
@@ -57,12 +57,13 @@ class PayRule:
 
 
 class StakeRule:
-    """Puts native money behind the key of a producer (pos) or delegate (dpos).
+    """Stakes native money on the key of a producer (pos) or delegate (dpos).
 
-    who may     whoever owns native money
+    who may     the owner of the native money
     signed by   account
-    needs       an engine that chooses by stake; an identifier not yet taken; the amount in the account
-    changes     native money of the account shrinks; a new stake, since this height; what stands behind the key grows
+    needs       an engine that uses stakes; an unused identifier; enough native money
+    changes     the amount moves from the account into a new stake, dated at this height; the key's total stake
+                increases
     refuses     wrong_engine, zero_amount, stake_exists, insufficient_native
     """
 
@@ -86,12 +87,12 @@ class StakeRule:
 
 
 class UnstakeRule:
-    """Takes a stake back, all of it.
+    """Withdraws a whole stake.
 
-    who may     whoever owns the stake
+    who may     the owner of the stake
     signed by   account
-    needs       a stake of this identifier that is the account's
-    changes     the stake goes; what stands behind its key shrinks; native money of the account grows
+    needs       a stake of the account with this identifier
+    changes     the stake is deleted, and its amount returns to the account; the key's total stake decreases
     refuses     unknown_stake
     """
 

@@ -41,12 +41,12 @@ def _require_grantor(books: Books, kind: LimitKind, grantor: bytes, account: byt
 
 
 class SetLimitRule:
-    """Sets or changes a limit. One below what is used stops new trades and leaves open ones alone.
+    """Sets or changes a limit. A limit below the current usage blocks new trades, and leaves open ones alone.
 
-    who may     a broker or bank a credit line; a venue a venue limit; anybody a counterparty limit; an account its own
-                trust limit
+    who may     a broker or bank, for a credit line; a venue, for a venue limit; anybody, for a counterparty limit; an
+                account, for its own trust limit
     signed by   grantor; for a new credit line also account
-    needs       the account and the asset; no credit line of another grantor that is active or in use
+    needs       an existing account and asset; no credit line of another grantor that is active or in use
     changes     the limit, for trades that are agreed after it
     refuses     unknown_account, unknown_asset, not_permitted, same_account, already_registered
     """
@@ -77,7 +77,7 @@ class SetLimitRule:
 
 
 class EndLimitRule:
-    """Ends a limit. Its figures stay readable, and open trades still free what they used.
+    """Ends a limit. Its figures stay readable, and open trades still release their usage.
 
     who may     the grantor; the customer of a credit line that no trade uses
     signed by   by
@@ -121,13 +121,13 @@ def _require_position(books: Books, place: BlockContext, by: bytes, operation: C
 
 
 class CommitUnitsRule:
-    """Sets units aside for a venue until the day ends, or adds to those that are.
+    """Commits units to a venue until the end of the day, or adds to a commitment.
 
-    who may     everybody for an account of his own
+    who may     any account owner
     signed by   account
-    needs       a venue, which is on for the asset if that is a security; the amount free in the account
-    changes     the units move from free to committed; the venue's trades take them without an affirmation, and take no
-                other units of this holding; the end of the day is in the queue
+    needs       a venue, enabled for the asset if that is a security; enough free units
+    changes     the units move from free to committed; the venue's trades use them without an affirmation, and use no
+                other units of this holding; the release at the end of the day is scheduled
     refuses     zero_amount, same_account, unknown_account, unknown_asset, not_permitted, venue_off, unknown_calendar,
                 insufficient_free, the guards
     """
@@ -143,11 +143,11 @@ class CommitUnitsRule:
 
 
 class ReserveUnitsRule:
-    """Reserves units for a venue's next trades. Until the day ends only an order of authority takes them from it.
+    """Reserves units for a venue's next trades. Until the day ends, only a regulatory order can take them.
 
     who may     a venue to which the account has committed units, or which it has authorised
     signed by   venue
-    needs       the amount unused among the committed units; where none are committed, free in the account
+    needs       enough unused committed units, or enough free units if none are committed
     changes     the reserved part of the position; free units move to committed
     refuses     zero_amount, same_account, unknown_account, unknown_asset, not_permitted, venue_off, unknown_calendar,
                 over_limit, insufficient_free, the guards
@@ -177,13 +177,13 @@ class ReserveUnitsRule:
 
 
 class ReleaseUnitsRule:
-    """Takes back unused committed units, or gives up a reservation. Units of open trades stay.
+    """Releases unused committed units or a reservation. Units of open trades stay committed.
 
-    who may     the account for what is unused; the venue for what it has reserved
+    who may     the account, for unused units; the venue, for its reservation
     signed by   by
-    needs       a position whose day has not ended; the amount in the part that is released
-    changes     the account's units are free again, and without an amount its commitment ends; the venue's are unused
-                if the account has committed them, else free
+    needs       a position whose day has not ended; enough unused or reserved units
+    changes     units released by the account become free, and without an amount its commitment ends; units released by
+                the venue become unused if the account committed them, and otherwise free
     refuses     not_permitted, unknown_limit, insufficient_encumbered
     """
 

@@ -61,7 +61,7 @@ _LEAST_RETRY_MINUTES: Final = 5
 class SetFailRulesRule:
     """Sets a market's penalty rates, retries and buy-in day, or replaces them.
 
-    who may     who made the calendar
+    who may     the calendar's creator
     signed by   by
     needs       a money, of the same currency as before; publishers that exist; each category once, with a rate from 0%
                 to 1%; securities of these categories; retries at least 5 minutes apart
@@ -105,11 +105,11 @@ class SetFailRulesRule:
 class AuthorisePenaltiesRule:
     """Gives, changes or ends the mandate under which an account's penalties are debited.
 
-    who may     everybody for an account of his own
+    who may     any account owner
     signed by   account
     needs       a market with rules for fails; the money of its penalties, or one in which the account has a mandate or
                 debts there
-    changes     the mandate; what the account owes is collected in the next block
+    changes     the mandate; outstanding penalties are collected in the next block
     refuses     not_permitted, unknown_calendar, bad_fail_rules
     """
 
@@ -131,12 +131,13 @@ class AuthorisePenaltiesRule:
 
 
 class AllowPartialRule:
-    """Says whether an account's trades may settle in parts. One trade goes before a security, and that before all.
+    """Allows or forbids partial settlement. A choice for one trade overrides one for a security, which overrides one
+    for all.
 
-    who may     everybody for an account of his own
+    who may     any account owner
     signed by   account
-    needs       a security, where a least quantity is given; where an instruction is named, one that is not locked, has
-                one delivery, and in which the account gives or receives that delivery
+    needs       a security, if a minimum quantity is given; if an instruction is named, it must be unlocked and have one
+                delivery, which the account delivers or receives
     changes     the account's consent, also for trades that are open
     refuses     not_permitted, unknown_asset, bad_part, unknown_instruction, retired, instruction_closed, irrevocable,
                 not_a_participant
@@ -166,8 +167,8 @@ class SettlePartRule:
 
     who may     a participant
     signed by   by
-    needs       an instruction with one delivery that is not locked; the consent of every side to a part of this size;
-                for the part, what *settle* needs
+    needs       an unlocked instruction with one delivery; every side's consent to a part of this size; the requirements
+                of *settle*, for the part
     changes     the part is a new instruction, settled and final; the original keeps the rest
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
                 bad_part, as *settle*
@@ -190,9 +191,9 @@ class AllocateBlockRule:
 
     who may     the buyer or the seller of the block
     signed by   account, each sub-account, and agreed_by
-    needs       a matched and affirmed instruction with one delivery that is neither locked nor failing; quantities that
-                add up to it; of each other side its signature, or, if all sub-accounts belong to the block account's
-                party and that account is no member of the market, its consent to parts of these sizes
+    needs       a matched and affirmed instruction with one delivery, neither locked nor failing; quantities that add up
+                to it; each other side's signature. That side's consent to parts of these sizes suffices if all
+                sub-accounts belong to the block account's party and that account is not a member of the market
     changes     the block is cancelled; each allocation is matched, affirmed, and due when the block was
     refuses     not_permitted, unknown_instruction, retired, instruction_closed, irrevocable, not_matched, bad_part,
                 not_a_participant, zero_amount, self_trade
