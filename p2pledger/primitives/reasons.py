@@ -81,10 +81,7 @@ class Reason(IntEnum):
     UNKNOWN_INSTRUCTION = 50, "The instruction does not exist."
     IDENTIFIER_USED = 51, "An object with this identifier already exists; the salt may have been used before."
     UNKNOWN_CALENDAR = 52, "The calendar does not exist."
-    BAD_CALENDAR = (
-        53,
-        "The calendar's name or one of its days is not valid, or settlement is not between opening and cut-off.",
-    )
+    BAD_CALENDAR = 53, "The calendar's name, one of its days, or the order of its times is not valid."
     BAD_VALUE_DATE = 54, "The settlement date is before the trade date, too far in the past, or not a business day."
     LATE = 55, "The cut-off of the settlement date has passed."
     TOO_EARLY = 56, "The settlement date has not been reached, or the market has not opened yet."

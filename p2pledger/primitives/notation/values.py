@@ -298,7 +298,7 @@ def _typed(field: Field, plain: Plain, read: Callable[[str | int, Say], int], na
         raise InvalidInput(
             f"{str(plain)[:80]!r} is not valid for field {field.name}",
             why=str(error)[:200],
-            hint=f"It is {expected(field)}",
+            hint=f"Expected {expected(field)}",
             code="bad_field",
         ) from None
 
