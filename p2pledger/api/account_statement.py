@@ -65,10 +65,11 @@ _WAIT_MS: Final = 1
 _TABLES: Final = """
 CREATE TABLE lines (
     number INTEGER PRIMARY KEY, account BLOB, asset TEXT, bucket TEXT, height INTEGER, time_ms INTEGER, what TEXT,
-    dealing TEXT, otherwise TEXT, counterparty TEXT, amount TEXT, id BLOB);
+    dealing TEXT, otherwise TEXT, counterparty TEXT, amount TEXT, id BLOB,
+    business_cause TEXT, own_reference TEXT, cause_detail TEXT, cause_id TEXT, business_counterparty TEXT);
 CREATE TABLE names (dealing TEXT PRIMARY KEY, name TEXT) WITHOUT ROWID;
 """
-_ADD_LINE: Final = "INSERT INTO lines VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
+_ADD_LINE: Final = "INSERT INTO lines VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 _ADD_NAME: Final = """
 INSERT INTO names VALUES (?, ?)
 ON CONFLICT DO UPDATE SET name = CASE name WHEN excluded.name THEN name ELSE '' END
@@ -81,7 +82,8 @@ GROUP BY account, dealing
 """
 """Unnamed encumbrances in the buckets that several features share, each with a height at which it held units."""
 _LINES: Final = """
-SELECT account, asset, bucket, height, time_ms, what, coalesce(name, otherwise), counterparty, amount, id
+SELECT account, asset, bucket, height, time_ms, what, coalesce(name, otherwise), counterparty, amount, id,
+    business_cause, own_reference, cause_detail, cause_id, business_counterparty
 FROM lines LEFT JOIN names USING (dealing) ORDER BY account, asset, number
 """
 _Place = tuple[bytes, str, str]
@@ -132,6 +134,11 @@ class Line:
     amount: Decimal
     balance: Decimal
     transaction: bytes
+    business_cause: str = ""
+    own_reference: str = ""
+    cause_detail: str = ""
+    cause_id: str = ""
+    business_counterparty: str = ""
 
 
 class AccountStatement:
@@ -162,10 +169,10 @@ class AccountStatement:
         """All lines, by account and asset, in the order in which things happened."""
         balances = {(each.account, each.asset, each.bucket): each.opening for each in self.balances}
         for row in self._file.execute(_LINES):
-            account, asset, bucket, height, time_ms, what, reference, counterparty, amount, id_ = row
+            account, asset, bucket, height, time_ms, what, reference, counterparty, amount, id_, *why = row
             place, change = (account, asset, bucket), Decimal(amount)
             balances[place] += change
-            yield Line(*place, height, time_ms, what, reference, counterparty, change, balances[place], id_)
+            yield Line(*place, height, time_ms, what, reference, counterparty, change, balances[place], id_, *why)
 
 
 @asynccontextmanager
@@ -238,7 +245,7 @@ async def entries_in(past: Earlier, account: bytes, asset: bytes, spans: Sequenc
     """Yield an account's entries from the first opening to the last close, which the index has reached."""
     position, last = position_of(min(span.opening.height for span in spans)), max(span.closing.height for span in spans)
     while position.height <= last:
-        answer = await past.happened_to(account, position, asset=asset, wait_ms=_WAIT_MS)
+        answer = await past.explained_events(account, position, asset=asset, wait_ms=_WAIT_MS)
         for block in answer.blocks:
             if block.height <= last:
                 yield block
@@ -297,10 +304,11 @@ class _Lines:
         if event.change >= 0:
             parts.append((event.target_bucket, event.amount, event.source))
         dealing = event.reference or ("" if event.operation == "transfer" else transaction.hex())
+        why = event.business_cause, event.own_reference, event.cause_detail, event.cause_id, event.business_counterparty
         for bucket, amount, other in parts:
             place, when = (account, event.asset, bucket), (event.height, event.time_ms)
             words = _what(event), dealing, _kept_for(event, self._called), other if event.change else ""
-            self._file.execute(_ADD_LINE, (*place, *when, *words, str(amount), transaction))
+            self._file.execute(_ADD_LINE, (*place, *when, *words, str(amount), transaction, *why))
             self.moved[place] += amount
 
 

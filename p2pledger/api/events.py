@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from functools import cache
 from math import inf
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -41,7 +41,9 @@ from p2pledger.primitives.notation.values import Names, field_value
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import (
     ENTRY_KINDS,
+    MOVEMENT_FIELDS,
     BlockEntries,
+    CauseEntry,
     DealingEntry,
     EventsAnswer,
     MovementEntry,
@@ -100,7 +102,12 @@ class Moved(Event):
     ``cause``: ``owner``, ``settlement``, ``return``, ``order`` (of authority), ``creation``, ``destruction``,
     ``redemption`` (of a bond), ``arrival`` or ``departure``. ``reference``: the instruction, offer, escrow, payment,
     contract or controller for which the units were or are set aside, in hexadecimal. ``operation``: the name of the one
-    that moved them; empty where something fell due.
+    that moved them; empty for a scheduled task.
+
+    ``business_cause`` is a word of ``BusinessCause``, and ``own_reference`` the reference that this account's side
+    gave. ``cause_detail`` names the instrument and record date, the cycle or the like. ``cause_id`` identifies the
+    instruction, contract or other record, in hexadecimal. ``business_counterparty`` is the other side of that business.
+    Each is empty if unknown (docs/integrating/history.md).
     """
 
     asset: str
@@ -114,6 +121,11 @@ class Moved(Event):
     cause: str
     reference: str
     operation: str = ""
+    business_cause: str = ""
+    own_reference: str = ""
+    cause_detail: str = ""
+    cause_id: str = ""
+    business_counterparty: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,7 +246,7 @@ class Events:
         self._note(mark)
         wait_ms = _WAIT_MS if self._until is None else _LOOK_MS
         with trio.move_on_after(wait_ms / 1_000 + 2 * PATIENCE_S):
-            return await index.happened_to(account, self._position, asset=asset, wait_ms=wait_ms)
+            return await index.explained_events(account, self._position, asset=asset, wait_ms=wait_ms)
         raise ConnectionLost(f"the index of node {index.node.name} does not answer")
 
     def _note(self, mark: Staleness | None) -> None:
@@ -282,9 +294,10 @@ class Events:
     async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Event]:
         for entry in (movement for _, _, kind, *movement in block.entries if ENTRY_KINDS[kind] is MovementEntry):
             asset, _, source, _, _, target, *_ = entry
-            if not (asset in self._assets and source in self._called and target in self._called):
+            accounts = source, target, *entry[MOVEMENT_FIELDS:][-1:]
+            if not (asset in self._assets and all(map(self._called.__contains__, accounts))):
                 await self._learn(fresh=True)
-                for unnamed in (source, target):
+                for unnamed in accounts:
                     self._called.setdefault(unnamed, unnamed.hex())
         return events_of(account, block, answer.height, self._called.__getitem__, self._assets.__getitem__)
 
@@ -305,18 +318,20 @@ def events_of(
     events: list[Event] = []
     for place, number, kind, *fields in block.entries:
         common = block.height, block.time_ms, ids.get(number), f"{named}-{place}", newest - block.height
-        entry = _read(kind, fields)
+        entry = _read(ENTRY_KINDS[kind], fields[:MOVEMENT_FIELDS])
         if isinstance(entry, DealingEntry):
             what = entry.kind.name.lower()
             events.append(Changed(*common, what, entry.identifier, entry.reference, entry.before, entry.after))
         else:
-            events.append(_moved(account, entry, common, called, *asset_of(entry.asset)))
+            why = _read(CauseEntry, fields[MOVEMENT_FIELDS:]) if len(fields) > MOVEMENT_FIELDS else CauseEntry()
+            events.append(_moved(account, entry, why, common, called, *asset_of(entry.asset)))
     return events
 
 
 def _moved(
     account: bytes,
     entry: MovementEntry,
+    why: CauseEntry,
     common: tuple[int, int, bytes | None, str, int],
     called: Callable[[bytes], str],
     asset: str,
@@ -344,6 +359,11 @@ def _moved(
         entry.cause,
         "" if is_plain else (entry.target_reference or entry.source_reference).hex(),
         _operation_named(entry.operation),
+        why.cause,
+        why.own_reference,
+        why.detail,
+        why.subject.hex(),
+        called(why.counterparty) if why.counterparty else "",
     )
 
 
@@ -352,7 +372,5 @@ def _operation_named(code: int) -> str:
     return operation_name(OPERATIONS[code]) if code in OPERATIONS else ""
 
 
-def _read(kind: int, fields: list[Value]) -> MovementEntry | DealingEntry:
-    form = ENTRY_KINDS[kind]
-    entry: MovementEntry | DealingEntry = reader_of(form)(Fields(tuple(fields), what="entry", count=len(fields)))
-    return entry
+def _read(schema: type[Any], fields: list[Value]) -> Any:
+    return reader_of(schema)(Fields(tuple(fields), what="entry", count=len(fields)))

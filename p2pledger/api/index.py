@@ -110,6 +110,18 @@ class Index(Questions):
         place = position.height, position.block, position.skip
         return await self._reply(EventsAnswer, "events", account, asset, *place, limit, wait_ms)
 
+    async def explained_events(
+        self, account: bytes, position: Position, *, asset: bytes = b"", limit: int = _PAGE, wait_ms: int = 0
+    ) -> EventsAnswer:
+        """Like ``happened_to``, with a ``CauseEntry`` after each movement unless the node is of an earlier release."""
+        place = position.height, position.block, position.skip
+        try:
+            return await self._reply(EventsAnswer, "explained_events", account, asset, *place, limit, wait_ms)
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_query":
+                raise
+        return await self.happened_to(account, position, asset=asset, limit=limit, wait_ms=wait_ms)
+
     async def retired_part(self, identifier: bytes, number: int = 0) -> RetiredPart:
         """Return a part of the proof of a retired record, counted from 0. ``Client.record_proof`` joins them."""
         return await self._reply(RetiredPart, "retired", identifier, number)

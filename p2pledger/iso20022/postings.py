@@ -27,6 +27,11 @@ from p2pledger.primitives.text.typed_times import read_day
 
 MAX_POSTINGS: Final = 10_000
 _Content = dict[str, Any]
+_TYPES: Final = {
+    "trade_purchase": "TRAD", "trade_sale": "TRAD", "net_settlement": "NETT", "issue": "ISSU",
+    "internal_transfer": "OWNI", "account_porting": "PORT",
+}  # fmt: skip
+"""The securities transaction type of a business cause, for postings without an instruction."""
 
 
 async def statement_of_transactions(client: Client, answers: Answers, subject: bytes, first: str, last: str) -> bytes:
@@ -142,7 +147,7 @@ class _Block:
         to = Recipient(self.account, self.answers.names, self.answers.settings)
         asset, told = asset_id(moved.asset), self._instruction_of(moved)
         posting: _Content = {
-            "AcctOwnrTxId": "NONREF",
+            "AcctOwnrTxId": moved.own_reference[:35].strip() or "NONREF",
             "AcctSvcrTxId": f"{moved.height}-{moved.cursor.rpartition('-')[2]}",
         }
         if told is None:
@@ -151,8 +156,11 @@ class _Block:
             own, to = await self.answers.own_side(told.line.id, "", self.account)
             posting |= {**references(own.told, to), "CmonId": own.told.line.reference}
             payments = list(self._payments_of(told, moved, to))
+        cause = moved.business_cause or moved.operation or moved.cause
         activity = "CORP" if moved.cause == "redemption" else "SETT"
-        kind = (to.request and to.request.transaction_type) or ("TRAD" if told else "")
+        kind = (to.request and to.request.transaction_type) or (
+            "TRAD" if told else _TYPES.get(moved.business_cause, "")
+        )
         posting["TxDtls"] = {
             "TxActvty/Cd": activity,
             "SttlmTxOrCorpActnEvtTp/SctiesTxTp/Cd": kind,
@@ -165,7 +173,7 @@ class _Block:
             "SttlmDt/Dt/Dt": told and day_text(told.line.settle_day),
             "DlvrgSttlmPties": side(bytes.fromhex(moved.source), asset, to) if moved.source else None,
             "RcvgSttlmPties": side(bytes.fromhex(moved.target), asset, to) if moved.target else None,
-            "TxAddtlDtls": (moved.operation or moved.cause).replace("_", " "),
+            "TxAddtlDtls": ": ".join(filter(None, (cause.replace("_", " "), moved.cause_detail))),
         }
         return posting
 

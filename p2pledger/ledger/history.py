@@ -25,6 +25,7 @@ from typing import Any, Final
 from p2pledger import core
 from p2pledger.ledger import marks
 from p2pledger.ledger.books import Books, Written
+from p2pledger.ledger.causes import causes_of
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import NotApplicable, StatusEvents
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
@@ -65,6 +66,7 @@ _STATUS_EVENTS: Final = {
     for feature in FEATURES
     if not isinstance(feature.statement, NotApplicable)
     for each in feature.statement
+    if isinstance(each, StatusEvents)
 }
 
 
@@ -88,7 +90,8 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
     writers: dict[tuple[int, bytes], int] = {}
     causes: set[tuple[bytes, int]] = set()
     """The identifiers that each transaction wrote or moved units for."""
-    for index, item in told(outcome, batches):
+    report = list(told(outcome, batches))
+    for index, item in report:
         number = 0 if index is None else index + 1
         if isinstance(item, core.PlainMovement):
             if item.code != Transfer.code:
@@ -143,6 +146,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
         marks=sorted(found),
         retirement=marks.encode_retirement(after, retired) if retired else b"",
         subtrees=_subtrees(changes, before, after),
+        causes=causes_of(before, after, report),
     )
 
 

@@ -2,7 +2,7 @@
 
     blocks      height -> block, time, and the outcome of its transactions
     headers     height -> header, and the evidence for the records that the block retired
-    entries     account, height -> the account's events in this block
+    entries     account, height -> the account's events in this block, and the business causes of its movements
     rows        segment, key, height -> the row after this block, if the block changed it
     segments    the table and the heights that each segment covers
     places      where to find a transaction by its identifier, or a record by its mark
@@ -32,14 +32,14 @@ import sqlite3
 import zlib
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import groupby, pairwise
 from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
-from p2pledger.primitives.codec import encode_own
+from p2pledger.primitives.codec import Value, encode_own
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, History
 from p2pledger.storage.index_reader import (
     ADDED_TABLES,
@@ -77,8 +77,9 @@ _FIRST_SEGMENT: Final = 256
 _VERSIONS_PER_ROW: Final = 5
 _SPARE_VERSIONS: Final = 4_096
 """A segment ends when it holds ``_VERSIONS_PER_ROW`` versions for each current row, and this many more."""
-_COMPRESSED_FROM: Final = 900
-"""Bytes of entries from which they are compressed: a longer row would take a page of its own."""
+_COMPRESSED_FROM: Final = 700
+_CAUSES_COMPRESSED_FROM: Final = 200
+"""Bytes of entries and of their causes from which they are compressed: a longer row would take a page of its own."""
 _RECENT_MS: Final = 3_600_000
 """For how long, by the time of blocks, a reader can rely on the rows of ``RECENT``."""
 _PRUNED_BLOCKS: Final = 64
@@ -155,12 +156,35 @@ class Index(IndexReader):
                 self._migrate()
 
     def _migrate(self) -> None:
-        """Turn the tables of format 2 into those of this format. Its blocks get no headers and no marks."""
-        for table in ADDED_TABLES:
-            self._writer.execute(f"CREATE TABLE {table}")
-        self._writer.execute("CREATE INDEX entries_by_height ON entries (height)")
-        self._writer.execute("INSERT INTO segments SELECT tbl, tbl, -1, count(*) FROM rows GROUP BY tbl")
-        self._writer.execute(f"PRAGMA user_version = {INDEX_FORMAT}")
+        """Bring an earlier format to this one. Blocks of format 2 get no headers and no marks.
+
+        Business causes need the blocks to be executed again, so the follower adds them later (``add_causes``).
+        """
+        write = self._writer
+        if write.execute("PRAGMA user_version").fetchone()[0] < 3:
+            for table in ADDED_TABLES:
+                write.execute(f"CREATE TABLE {table}")
+            write.execute("CREATE INDEX entries_by_height ON entries (height)")
+            write.execute("INSERT INTO segments SELECT tbl, tbl, -1, count(*) FROM rows GROUP BY tbl")
+        write.execute("ALTER TABLE entries ADD COLUMN causes BLOB")
+        write.execute("INSERT INTO meta SELECT 'explained', 0 FROM entries LIMIT 1")
+        write.execute(f"PRAGMA user_version = {INDEX_FORMAT}")
+
+    def add_causes(self, blocks: Mapping[int, Mapping[bytes, Sequence[Value]]], height: int) -> None:
+        """Store the ``History.causes`` of migrated blocks, and record that the migration has reached a height."""
+        is_done = height >= self.height
+        with self._transaction():
+            self._writer.executemany(
+                "UPDATE entries SET causes = ? WHERE account = ? AND height = ?",
+                [
+                    (_packed_causes(own), account, at)
+                    for at, causes in blocks.items()
+                    for account, own in causes.items()
+                ],
+            )
+            self._writer.execute("DELETE FROM meta WHERE name = 'explained'")
+            if not is_done:
+                self._writer.execute("INSERT INTO meta VALUES ('explained', ?)", (height,))
 
     @contextmanager
     def _transaction(self) -> Iterator[None]:
@@ -204,11 +228,11 @@ class Index(IndexReader):
 
     def _write_entries(self, histories: Sequence[History]) -> None:
         entries = [
-            (account, history.height, _packed(encode_own(found)))
+            (account, history.height, _packed(encode_own(found)), _packed_causes(history.causes.get(account)))
             for history in histories
             for account, found in history.entries.items()
         ]
-        self._writer.executemany("INSERT INTO entries VALUES (?, ?, ?)", sorted(entries))
+        self._writer.executemany("INSERT INTO entries VALUES (?, ?, ?, ?)", sorted(entries))
 
     def _write_rows(self, histories: Sequence[History]) -> None:
         """Insert the versions in key order over all blocks, so that each page is written once."""
@@ -377,8 +401,12 @@ class Index(IndexReader):
             self._writer.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
 
-def _packed(data: bytes) -> bytes:
-    return zlib.compress(data, 1) if len(data) >= _COMPRESSED_FROM else data
+def _packed(data: bytes, compressed_from: int = _COMPRESSED_FROM) -> bytes:
+    return zlib.compress(data, 1) if len(data) >= compressed_from else data
+
+
+def _packed_causes(causes: Sequence[Value] | None) -> bytes | None:
+    return _packed(encode_own(causes), _CAUSES_COMPRESSED_FROM) if causes else None
 
 
 def remove_index(folder: Path) -> None:

@@ -12,7 +12,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from heapq import merge
-from itertools import count, groupby
+from itertools import count, groupby, repeat
 from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -39,8 +39,8 @@ __all__ = [
 
 _T = TypeVar("_T")
 INDEX_FILE: Final = "index.db"
-INDEX_FORMAT: Final = 3
-_READABLE_FORMATS: Final = (2, INDEX_FORMAT)
+INDEX_FORMAT: Final = 4
+_READABLE_FORMATS: Final = (2, 3, INDEX_FORMAT)
 """A file of any other format is rebuilt."""
 ADDED_TABLES: Final = (
     "segments (segment INTEGER PRIMARY KEY, tbl INTEGER NOT NULL, after INTEGER NOT NULL, versions INTEGER NOT NULL)",
@@ -127,8 +127,9 @@ class IndexReader:
             )
             self._reader.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
             [self._format] = self._reader.execute("PRAGMA user_version").fetchone()
-            for table in ADDED_TABLES if self._format != INDEX_FORMAT else ():
+            for table in ADDED_TABLES if self._format == 2 else ():
                 self._reader.execute(f"CREATE TEMP TABLE {table}")
+            self._causes = "causes" if self._format == INDEX_FORMAT else "NULL"
 
     def _follow(self) -> None:
         """Goes over to the file that has taken the place of the one that is open."""
@@ -165,6 +166,14 @@ class IndexReader:
     def is_pruned(self) -> bool:
         """Whether its ``base`` comes from pruning."""
         return bool(self._rows("SELECT 1 FROM meta WHERE name = 'pruned'"))
+
+    @property
+    def explained_height(self) -> int | None:
+        """The height up to which a migration has added business causes; None if none is under way or needed."""
+        if self._format != INDEX_FORMAT:
+            return self.base
+        found = self._rows("SELECT value FROM meta WHERE name = 'explained'")
+        return max(self.base, int(found[0][0])) if found else None
 
     @property
     def marked_from(self) -> int:
@@ -237,12 +246,16 @@ class IndexReader:
         ids, codes, rules = found[0] if found else (b"", b"", b"")
         return ids, codes, dict(decode_own(rules, what="rules of the index")) if rules else {}
 
-    def entries(self, account: bytes, height: int, skip: int, limit: int) -> Iterator[BlockEntries]:
+    def entries(
+        self, account: bytes, height: int, skip: int, limit: int, *, explained: bool = False
+    ) -> Iterator[BlockEntries]:
         """What happened to an account from the block of ``height`` on, behind the first ``skip`` entries of that block.
 
-        At most ``limit`` entries, in order; what concerned everybody is among them.
+        At most ``limit`` entries, in order; what concerned everybody is among them. If ``explained``, each movement
+        ends with the fields of a ``CauseEntry``.
         """
-        sql = "SELECT height, data FROM entries WHERE account = ? AND height >= ? ORDER BY height"
+        column = self._causes if explained else "NULL"
+        sql = f"SELECT height, data, {column} FROM entries WHERE account = ? AND height >= ? ORDER BY height"
         with (
             self._reading,
             told(self.path),
@@ -252,7 +265,11 @@ class IndexReader:
             streams = [own.execute(sql, (account, height)), all_.execute(sql, (bytes(32), height))]
             self._require_state(height if skip >= MOST_IN_BLOCK else height - 1)
             for at, parts in groupby(merge(*streams, key=itemgetter(0)), itemgetter(0)):
-                found = [entry for _, data in parts for entry in self._unpacked(data)]
+                found = [
+                    entry
+                    for _, data, causes in parts
+                    for entry in (self._explained(account, data, causes) if explained else self._unpacked(data))
+                ]
                 found.sort(key=itemgetter(0))
                 passed = skip if at == height else 0
                 some = [(place, *entry) for place, entry in enumerate(found[passed : passed + limit], passed + 1)]
@@ -264,6 +281,25 @@ class IndexReader:
                     limit -= len(some)
                 if limit <= 0:
                     return
+
+    def _explained(self, account: bytes, data: bytes, causes: bytes | None) -> list[Any]:
+        """Return the entries with their causes. These are empty for a block that no migration could execute again."""
+        entries, stored = list(self._unpacked(data)), self._unpacked(causes) if causes else ()
+        movements = [at for at, entry in enumerate(entries) if entry[1] == 0]
+        for at, cause in zip(movements, stored if len(stored) == len(movements) else repeat(""), strict=False):
+            entry = entries[at]
+            cause, reference, detail, subject, other = (cause, "", "", b"", None) if isinstance(cause, str) else cause
+            if other is None:
+                other = b"" if entry[4] == entry[7] else entry[7] if entry[4] == account else entry[4]
+            entries[at] = (
+                *entry,
+                cause,
+                reference,
+                detail,
+                entry[9] or entry[6] if subject is None else subject,
+                other,
+            )
+        return entries
 
     def _unpacked(self, data: bytes) -> Any:
         try:
@@ -412,23 +448,25 @@ class IndexReader:
         self._require_state(base)
 
     def entries_between(
-        self, first: int, last: int, accounts: Collection[bytes] | None = None
+        self, first: int, last: int, accounts: Collection[bytes] | None = None, *, explained: bool = False
     ) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
         """(height, account, entries) from one height to another, by height and account; of some accounts or of all."""
         self._require_state(first - 1)
-        return self._entries_between(first, last, accounts)
+        return self._entries_between(first, last, accounts, explained)
 
     def _entries_between(
-        self, first: int, last: int, accounts: Collection[bytes] | None
+        self, first: int, last: int, accounts: Collection[bytes] | None, explained: bool
     ) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
         among = "" if accounts is None else f" AND account IN ({','.join('?' * len(accounts))})"
+        causes = self._causes if explained else "NULL"
         found = self._sorted(
             f"SELECT height, account FROM entries WHERE height BETWEEN ? AND ?{among}",
             (first, last, *(accounts or ())),
-            "SELECT height, account, data FROM {sorted} CROSS JOIN entries USING (account, height)",
+            f"SELECT height, account, data, {causes} FROM {{sorted}} CROSS JOIN entries USING (account, height)",
             _ENTRIES_PAGE,
         )
-        yield from ((height, account, self._unpacked(data)) for height, account, data in found)
+        for height, account, data, stored in found:
+            yield height, account, self._explained(account, data, stored) if explained else self._unpacked(data)
         self._require_state(first - 1)
 
     def _sorted(self, select: str, values: Sequence[Any], fetch: str, page: int) -> Iterator[Any]:

@@ -10,7 +10,7 @@ from p2pledger.ledger.tables import PART_KEY_WIDTH, Party
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.history import Position
+from p2pledger.primitives.responses.history import Position, without_cause_details
 from p2pledger.primitives.responses.obligations import Obligations
 from p2pledger.primitives.responses.views import (
     Income,
@@ -124,9 +124,11 @@ def happened(look: Look, account: bytes, position: Position, limit: int) -> list
     def called(account: bytes) -> str:
         return look.called(account) or account.hex()
 
-    for block in look.past.index.entries(account, position.height, position.skip, limit):
+    for block in look.past.index.entries(account, position.height, position.skip, limit, explained=True):
         if block.height > look.height:
             break
+        if not look.scope.may_read(account):
+            block = without_cause_details(block)
         found += events_of(account, block, look.height, called, asset_of)
     return [event for event in found if isinstance(event, Moved | Changed)]
 

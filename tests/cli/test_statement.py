@@ -99,6 +99,18 @@ def test_a_statement_adds_up_and_says_what_happened(p2pledger: Command, cluster:
         ("settlement", "broker-2", "instruction T-2", "free", "500.00"),
         ("take offer", "broker-3", taken, "free", "9.00"),
     ]
+    explained = [
+        (line["business_cause"], line["own_reference"], line["business_counterparty"])
+        for line in done.values["movements"]
+        if (line["asset"], line["bucket"]) == (BOND, "free")
+    ]
+    assert explained == [
+        ("issue", "", ""),
+        ("trade_sale", "", "broker-2"),
+        ("settlement_reservation", "T-1", "broker-2"),
+        ("settlement_reservation", "T-2", "broker-2"),
+        ("offer_reservation", "", ""),
+    ]
 
 
 def test_a_spreadsheet_can_add_it_up_and_has_nothing_to_compute(p2pledger: Command, cluster: Cluster) -> None:
@@ -121,7 +133,7 @@ def test_a_spreadsheet_can_add_it_up_and_has_nothing_to_compute(p2pledger: Comma
 def test_people_read_one_table_for_each_asset(p2pledger: Command, cluster: Cluster) -> None:
     done = p2pledger("statement", "broker-1", *DAYS, "--asset", CASH, "--directory", cluster.directory)
     assert done.data.startswith(f"{CASH}  broker-1\ntime ")
-    assert "transfer    broker-2                       free         +5,012.50  10,005,012.50\n" in done.data
+    assert " trade sale broker-2 free +5,012.50 10,005,012.50 " in " ".join(done.data.split())
     assert done.data.split()[-3:] == ["closing", "locked", "7.00"]
 
 

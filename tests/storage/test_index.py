@@ -165,7 +165,7 @@ def test_dealings_are_told_to_those_whom_they_concern(chain: Chain, index: Index
 
 
 def test_the_events_of_instructions_are_those_that_their_feature_declares(chain: Chain) -> None:
-    [declared], count = SETTLEMENT.statement, 0
+    [_, declared], count = SETTLEMENT.statement, 0
     for history in chain.histories:
         books = [Books(chain.versions[history.height - back]) for back in (1, 0)]
         for key in (key for table, key, _ in history.rows if table == Table.INSTRUCTIONS):

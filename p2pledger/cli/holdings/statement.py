@@ -30,8 +30,10 @@ _PAGE: Final = 1_000
 """Lines below one heading: so many are in memory at once."""
 _TITLES: Final = ("time", "what", "with", "for", "bucket", "amount", "balance")
 _COLUMNS: Final = (
-    "account", "asset", "line", "time", "height", "what", "with", "for", "bucket", "amount", "balance", "transaction"
+    "account", "asset", "line", "time", "height", "what", "with", "for", "bucket", "amount", "balance", "transaction",
+    "business_cause", "own_reference", "cause_detail", "cause_id", "business_counterparty",
 )  # fmt: skip
+_NO_CAUSE: Final = ("",) * 5
 
 
 @command
@@ -145,7 +147,10 @@ def _ends(what: str, balances: Iterable[tuple[str, Decimal]]) -> list[tuple[str,
 
 
 def _row(line: Line) -> tuple[str, ...]:
-    words = line.what, line.counterparty, line.reference, line.bucket
+    what = line.business_cause.replace("_", " ") or line.what
+    about = ", ".join(filter(None, (line.own_reference, line.cause_detail))) or line.reference or line.cause_id[:8]
+    counterparty = line.business_counterparty if line.business_cause else line.counterparty
+    words = what, counterparty, about, line.bucket
     return time_text(line.time_ms).removesuffix(" UTC"), *words, f"{line.amount:+,f}", f"{line.balance:,f}"
 
 
@@ -160,14 +165,15 @@ def _print_csv(found: AccountStatement, called: dict[bytes, str]) -> None:
 def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tuple[str | Decimal, ...]]:
     def end(what: str, each: Balance, balance: Decimal) -> tuple[str | Decimal, ...]:
         name = called.get(each.account, each.account.hex())
-        return name, each.asset, what, "", "", "", "", "", each.bucket, "", balance, ""
+        return name, each.asset, what, "", "", "", "", "", each.bucket, "", balance, "", *_NO_CAUSE
 
     yield from (end("opening", each, each.opening) for each in found.balances)
     for line in found.lines():
         name = called.get(line.account, line.account.hex())
         words = line.what, line.counterparty, line.reference, line.bucket
+        why = line.business_cause, line.own_reference, line.cause_detail, line.cause_id, line.business_counterparty
         moment = time_text(line.time_ms).removesuffix(" UTC"), Decimal(line.height)
-        yield name, line.asset, "movement", *moment, *words, line.amount, line.balance, line.transaction.hex()
+        yield name, line.asset, "movement", *moment, *words, line.amount, line.balance, line.transaction.hex(), *why
     yield from (end("closing", each, each.closing) for each in found.balances)
     for debt in found.obligations:
         since = time_text(debt.since_ms).removesuffix(" UTC")
@@ -176,7 +182,19 @@ def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tup
             if account in found.accounts:
                 name, counterparty = (called.get(each, each.hex()) for each in (account, other))
                 details = debt.cause.replace("_", " "), counterparty, f"obligation {debt.obligation.hex()}"
-                yield name, asset_text(debt.asset), "obligation", since, "", *details, "", "", Decimal(amount), ""
+                yield (
+                    name,
+                    asset_text(debt.asset),
+                    "obligation",
+                    since,
+                    "",
+                    *details,
+                    "",
+                    "",
+                    Decimal(amount),
+                    "",
+                    *_NO_CAUSE,
+                )
 
 
 def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:

@@ -11,7 +11,9 @@ from typing import Any, Final, Literal, Protocol, TypeAlias
 
 from p2pledger.ledger.books import Books, Readable, Row
 from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.causes import ExecutedBlock, Explanation
 from p2pledger.ledger.market.reading.indexes import Index
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.rule import BlockContext, Rule
@@ -84,6 +86,20 @@ class StatusEvents:
     row: type[Row]
     status: Callable[[Any], str]
     accounts: Callable[[Books, bytes, Any], Iterable[bytes]]
+
+
+@dataclass(frozen=True, slots=True)
+class MovementCauses:
+    """Explains the feature's movements for statements, events and exports (``ledger/causes.py``).
+
+    ``explain``    (block, movement, account): the business cause from the side of one account
+    ``purposes``   the types of the records that its rules attach to movements as their ``Purpose``
+    ``reference``  (block, identifier): the reference that all sides gave to one of its records, else empty
+    """
+
+    explain: Callable[[ExecutedBlock, Movement, bytes], Explanation]
+    purposes: tuple[type, ...] = ()
+    reference: Callable[[ExecutedBlock, bytes], str] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +188,7 @@ class Feature:
     invariants: tuple[Invariant, ...]
     encumbrancers: tuple[Encumbrancer, ...] | NotApplicable
     tasks: Callable[[Reading, set[bytes]], Iterable[TaskLine]] | NotApplicable
-    statement: tuple[StatusEvents, ...] | NotApplicable
+    statement: tuple[StatusEvents | MovementCauses, ...] | NotApplicable
     exposure: Callable[[Reading], Iterable[Receivable]] | NotApplicable
     cash_ladder: Callable[[Reading, set[bytes]], Iterable[CashFlow | UnknownFlows]] | NotApplicable
     retention: tuple[Retention, ...] | NotApplicable

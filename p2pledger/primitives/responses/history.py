@@ -7,6 +7,7 @@ regulatory order. It identifies its transaction by its position in the block, co
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import field, replace
 from enum import IntEnum
 from typing import Annotated, Final, TypeAlias
 
@@ -24,6 +25,7 @@ __all__ = [
     "MOST_EVENTS",
     "MOST_OUTCOMES",
     "BlockEntries",
+    "CauseEntry",
     "DealingEntry",
     "DealingKind",
     "Entry",
@@ -43,6 +45,8 @@ MOST_EVENTS: Final = 1_000
 """Most entries in one answer."""
 MOST_OUTCOMES: Final = 4_096
 """Most transactions in one question."""
+MAX_CAUSE_CHARACTERS: Final = 100
+"""The length at which the index cuts the reference and the detail of a cause."""
 MAX_PART_ROWS: Final = 64
 """Most rows in one part of the proof of a retired record."""
 VIEW_INDEX_TABLE: Final = 63
@@ -99,6 +103,20 @@ class DealingEntry:
     after: _Word
 
 
+@dataclass(frozen=True, slots=True)
+class CauseEntry:
+    """The business cause of a movement for one account. In an explained entry, these fields follow the movement's."""
+
+    cause: _Word = ""
+    own_reference: Annotated[str, within(0, 4 * MAX_CAUSE_CHARACTERS)] = ""
+    detail: Annotated[str, within(0, 4 * MAX_CAUSE_CHARACTERS)] = ""
+    subject: _Reference = b""
+    counterparty: _Reference = b""
+
+
+CAUSE_FIELDS: Final = 5
+MOVEMENT_FIELDS: Final = 10
+
 Entry: TypeAlias = MovementEntry | DealingEntry
 ENTRY_KINDS: Final[tuple[type[MovementEntry], type[DealingEntry]]] = (MovementEntry, DealingEntry)
 """An entry is kept as [transaction, place in this list, field, ...]."""
@@ -134,6 +152,9 @@ class History:
     retirement: bytes = b""
     certificate: bytes = b""
     subtrees: Sequence[tuple[bytes, bytes]] = ()
+    causes: Mapping[bytes, Sequence[Value]] = field(default_factory=dict)
+    """By account, for each of its movements: the business cause alone, or the fields of a ``CauseEntry``. There, None
+    stands for the movement's reference as the subject, and for its other account as the counterparty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,6 +206,12 @@ class BlockEntries:
     time_ms: int
     entries: Annotated[tuple[tuple[Value, ...], ...], within(0, MOST_EVENTS)]
     ids: Annotated[tuple[tuple[int, Digest], ...], within(0, MOST_EVENTS)]
+
+
+def without_cause_details(block: BlockEntries) -> BlockEntries:
+    """Keep only the business cause of explained movements, for a reader who may see an asset but not the account."""
+    entries = [(*entry[: 1 - CAUSE_FIELDS], "", "", b"", b"") if entry[2] == 0 else entry for entry in block.entries]
+    return replace(block, entries=tuple(entries))
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,9 +17,11 @@ from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
+from p2pledger.ledger.causes import causes_of
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.history import first_history, history_of
+from p2pledger.ledger.report import told
 from p2pledger.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.ledger.tables import KEY_WIDTHS
 from p2pledger.ledger.transition import Outcome, execute_block
@@ -27,6 +29,7 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
 from p2pledger.primitives.responses.history import History
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, ServerConfig
@@ -181,19 +184,38 @@ class Follower:
         if self._index.height < 0:
             self._index.write([first_history(self._block, self.version)])
         self._own.remove(above_height=self._index.height)
+        explained = self._index.explained_height
         for snapshots in (self._of_node, self._own):
-            self._begin_with_snapshot(snapshots)
+            self._begin_with_snapshot(snapshots, self._index.height if explained is None else explained)
+        if explained is not None:
+            self._add_causes(explained)
         while self._block.height < self._index.height:
             self._execute_next()
             if self._block.height % _MOST_BLOCKS == 0:
                 self._keep_snapshot()
 
-    def _begin_with_snapshot(self, snapshots: Snapshots) -> None:
-        """With the newest one up to the height of the index, if it is of this chain and newer than what is here."""
-        if not any(self._block.height < height <= self._index.height for height in snapshots.heights()):
+    def _add_causes(self, explained: int) -> None:
+        """Finish a migration: execute the index's blocks again for their business causes. A restart resumes it."""
+        blocks: dict[int, dict[bytes, list[Value]]] = {}
+        room = _MIN_ITEMS
+        while self._block.height < self._index.height:
+            before = self.version
+            block, outcome, batches = self._execute_next()
+            if block.height > explained:
+                blocks[block.height] = causes_of(before, outcome.version, told(outcome, batches))
+                room -= sum(map(len, blocks[block.height].values()))
+            if room <= 0 or len(blocks) == _MOST_BLOCKS:
+                self._index.add_causes(blocks, block.height)
+                self._keep_snapshot()
+                blocks, room = {}, _MIN_ITEMS
+        self._index.add_causes(blocks, self._block.height)
+
+    def _begin_with_snapshot(self, snapshots: Snapshots, last: int) -> None:
+        """Load the newest snapshot up to a height, if it is of this chain and newer than the state in memory."""
+        if not any(self._block.height < height <= last for height in snapshots.heights()):
             return
         try:
-            snapshot, _ = snapshots.newest(at_most_height=self._index.height)
+            snapshot, _ = snapshots.newest(at_most_height=last)
             if snapshot is None or self._finals.block_id(snapshot.height) != snapshot.block_id:
                 return
             version = import_chunks(snapshot.rows(), root=snapshot.state_root)

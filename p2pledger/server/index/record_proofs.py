@@ -9,7 +9,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.ledger import marks
 from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
-from p2pledger.ledger.market.feature import NotApplicable
+from p2pledger.ledger.market.feature import NotApplicable, StatusEvents
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.contracts.views import contract
 from p2pledger.ledger.market.features.retention.rows import leaf_of
@@ -133,7 +133,8 @@ def _may_read(read: Reading, place: marks.Place) -> bool:
         except (NoView, NotEntitled):
             return False
     events = [each for one in FEATURES if not isinstance(one.statement, NotApplicable) for each in one.statement]
-    accounts = [account for each in events if each.row is kind for account in each.accounts(books, key, row)]
+    own = [each for each in events if isinstance(each, StatusEvents) and each.row is kind]
+    accounts = [account for each in own for account in each.accounts(books, key, row)]
     accounts += [getattr(row, name, b"") for name in _SIDES]
     return scope.may_read_row(table, key) or scope.may_read_any(account for account in accounts if account)
 

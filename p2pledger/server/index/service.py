@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import trio
@@ -41,6 +41,7 @@ from p2pledger.primitives.responses.history import (
     OutcomesAnswer,
     Position,
     RetiredPart,
+    without_cause_details,
 )
 from p2pledger.primitives.responses.queries import Reply, ViewAnswer
 from p2pledger.primitives.responses.storage import Pruned
@@ -265,7 +266,10 @@ class Service:
             return version.root()
         return self._past.header(height + 1).parent_state_root
 
-    async def _events(self, reader: Identity, fields: Fields) -> EventsAnswer:
+    async def _explained_events(self, reader: Identity, fields: Fields) -> EventsAnswer:
+        return await self._events(reader, fields, explained=True)
+
+    async def _events(self, reader: Identity, fields: Fields, *, explained: bool = False) -> EventsAnswer:
         account, asset = fields.binary("account", 32), fields.binary("asset", most=16)
         position = Position(
             fields.integer("height", most=2**62), fields.binary("block", most=32), fields.integer("skip")
@@ -282,7 +286,9 @@ class Service:
         with trio.move_on_after(wait_ms / 1_000):
             while True:
                 if self._index.height >= position.height:
-                    answer = self._page(account, asset, position, limit)
+                    answer = self._page(account, asset, position, limit, explained)
+                    if explained and not scope.may_read(account):
+                        answer = replace(answer, blocks=tuple(map(without_cause_details, answer.blocks)))
                     if answer.blocks or answer.next != position:
                         return answer
                 await self._happened_to(account)
@@ -297,7 +303,7 @@ class Service:
             if not news.statistics().tasks_waiting and self._news.get(account) is news:
                 del self._news[account]
 
-    def _page(self, account: bytes, asset: bytes, position: Position, limit: int) -> EventsAnswer:
+    def _page(self, account: bytes, asset: bytes, position: Position, limit: int, explained: bool) -> EventsAnswer:
         index, height = self._index, position.height
         if position.block and height >= index.base:
             there = index.block_at(height) or b""
@@ -309,7 +315,7 @@ class Service:
                 )
                 raise _NoAnswer("foreign_cursor", sentence)
         blocks = []
-        for block in index.entries(account, height, position.skip, limit):
+        for block in index.entries(account, height, position.skip, limit, explained=explained):
             position = Position(block.height, block.block, block.entries[-1][0])
             some = [entry for entry in block.entries if not asset or (entry[2] == _MOVEMENT and entry[3] == asset)]
             if some:
@@ -322,6 +328,7 @@ _KINDS: Final[dict[str, tuple[int, _Respond]]] = {
     "index_status": (0, Service._status),
     "outcomes": (1, Service._outcomes),
     "events": (7, Service._events),
+    "explained_events": (7, Service._explained_events),
     "moment": (3, Service._moment),
     "at": (3, Service._at),
     "retired": (2, Service._retired),

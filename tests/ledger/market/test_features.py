@@ -14,7 +14,7 @@ from p2pledger import ledger
 from p2pledger.ledger.books import Books, Written
 from p2pledger.ledger.market import features
 from p2pledger.ledger.market.catalogue import FEATURES, check_invariants
-from p2pledger.ledger.market.feature import Feature, NotApplicable
+from p2pledger.ledger.market.feature import Feature, NotApplicable, StatusEvents
 from p2pledger.ledger.market.holdings.due import Due, DueKind
 from p2pledger.ledger.market.overview.views import VIEWS
 from p2pledger.ledger.tables import PartRow, Table, TableRow
@@ -103,7 +103,7 @@ def test_a_feature_imports_only_from_those_before_it(feature):
 
 def test_status_events_have_a_wire_number_and_name_their_transaction():
     answers = [feature.statement for feature in FEATURES if not isinstance(feature.statement, NotApplicable)]
-    tables = sorted(each.row.table for answer in answers for each in answer)
+    tables = sorted(each.row.table for answer in answers for each in answer if isinstance(each, StatusEvents))
     assert tables == sorted(DealingKind)
     with founded().version.branch() as branch:
         books = Books(branch)

@@ -23,9 +23,10 @@ and ``entering`` for the target if it is a different account.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import field
 from enum import Enum
 from struct import Struct
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
@@ -33,7 +34,7 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["Cause", "Guard", "MovedInBulk", "Movement", "SupplyGuard", "moved_in_bulk"]
+__all__ = ["Cause", "Guard", "MovedInBulk", "Movement", "Note", "Purpose", "SupplyGuard", "moved_in_bulk"]
 
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
@@ -53,6 +54,20 @@ class Cause(Enum):
     REDEMPTION = "redemption"
 
 
+class Purpose(NamedTuple):
+    """The record for which units move, for statements (``ledger/causes.py``). No rule or guard reads it."""
+
+    record: Any
+    identifier: bytes = b""
+
+
+class Note(NamedTuple):
+    """A fact about a record that its rows do not keep. A rule appends it to ``Books.told`` before the movements."""
+
+    identifier: bytes
+    value: Any
+
+
 @dataclass(frozen=True, slots=True)
 class Movement:
     """``source`` None: units come into being or arrive; ``target`` None: they cease to be or depart.
@@ -68,6 +83,12 @@ class Movement:
     amount: int
     cause: Cause
     operation: int
+    purpose: Purpose | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def spot(self) -> Spot:
+        """The encumbered spot that the units enter or leave, else the free one."""
+        return self.target_spot if self.target_spot.reference else self.source_spot
 
     def __post_init__(self) -> None:
         assert (self.source is None) == (self.cause in _WITHOUT_SOURCE), "only what comes into being has no source"

@@ -88,6 +88,7 @@ from tests.ledger.market.market_world import (
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk.books.auditor import Auditor
 from tests.ledger.market.walk.books.retirements import Retirements
+from tests.ledger.market.walk.causes import check_causes
 from tests.ledger.market.walk.credit import recount_credit
 from tests.ledger.market.walk.obligations import with_debts
 from tests.ledger.market.walk.ways import Act, Spot, spots, spots_after, trespasses
@@ -175,6 +176,7 @@ class Stage:
     """locked instructions that settled as foretold"""
     moved: int = 0
     """buckets that something left, or came into"""
+    causes: Counter[str] = field(default_factory=Counter)
     worked: Counter[DueKind] = field(default_factory=Counter)
     """items of due work whose time had come, by kind"""
     spots: dict[Spot, int] = field(default_factory=dict)
@@ -196,7 +198,9 @@ class Stage:
 
     def again(self) -> Stage:
         """A stage in the same state, which goes its own way from here."""
-        return replace(self, promised=dict(self.promised), blocks=0, kept=0, moved=0, worked=Counter())
+        return replace(
+            self, promised=dict(self.promised), blocks=0, kept=0, moved=0, worked=Counter(), causes=Counter()
+        )
 
     @property
     def rules_version(self) -> int:
@@ -267,6 +271,7 @@ class Stage:
                 for operation in operations
             ]
             changed = list(changed_rows(before, self.version, without=(Table.REPLAY, Table.ENGINE)))
+            self.causes += check_causes(before, outcome, columns, changed)
             if auditor:
                 place = BlockContext(at.height, time_ms, self.spec, self.rules_version)
                 findings = auditor.findings(before, outcome, columns, [act.operation for act in acts], changed, place)

@@ -154,6 +154,7 @@ class Walker:
         tally.blocks += stage.blocks
         tally.others["buckets that something left or came into, each on a way that there is"] += stage.moved
         tally.worked.update(item.name.lower() for item in stage.worked.elements())
+        tally.others.update({f"movements with the cause {cause}": count for cause, count in stage.causes.items()})
         tally.others["locked instructions that settled as foretold"] += stage.kept
         tally.others.update(stage.auditor.counts if stage.auditor else {})
 

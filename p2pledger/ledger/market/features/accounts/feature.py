@@ -9,6 +9,7 @@ from p2pledger.ledger.market.feature import (
     Feature,
     NotApplicable,
 )
+from p2pledger.ledger.market.features.accounts.causes import CAUSES
 from p2pledger.ledger.market.features.accounts.rules import RULES
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.queries import check_conservation
@@ -27,7 +28,7 @@ ACCOUNTS: Final = Feature(
     invariants=(check_conservation,),
     encumbrancers=(Encumbrancer("controller", Bucket.LOCKED, Table.ACCOUNTS),),
     tasks=_IMMEDIATE,
-    statement=NotApplicable("its movements are listed, and it has no object with a status"),
+    statement=(CAUSES,),
     exposure=_IMMEDIATE,
     cash_ladder=_IMMEDIATE,
     retention=NotApplicable("accounts and assets are standing data, and empty holdings are deleted"),

@@ -65,7 +65,7 @@ from p2pledger.ledger.market.features.contracts.terms import (
     unit_of,
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Note, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
@@ -157,6 +157,7 @@ def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     """The contract after its next moment, with the payments of that moment. They are payable since ``asked_ms``."""
     before = State.decode(row.state)
     events, state = contract.step(before)
+    books.told.append(Note(row.terms.id, events))
     if place.has(Gate.EVENTS_HAPPEN_ONCE):
         row = replace(row, is_continued=before.rank >= 0 and before.time == state.time)
     exact = {each.asset: each.amount for each in row.rests}
@@ -299,14 +300,16 @@ def _pay(books: Books, place: BlockContext, row: ContractRow, secured: Sequence[
     Return the sides that are short, and whether a rule about an asset forbids a payment. That is nobody's fault, as
     when the payee may not hold the asset or money is in quarantine.
     """
-    mark, short, is_forbidden = books.mark(), set(), False
+    mark, short, is_forbidden, purpose = books.mark(), set(), False, Purpose(row, row.terms.id)
     for each in row.owed:
         asset, payer, pledged = each.asset, each.payer, 0
         if each in secured:
             pledged = min(each.total, amount_in(books, asset, payer, Spot(Bucket.PLEDGED, row.terms.id)))
-        rest = Movement(asset, payer, FREE_SPOT, row.other(payer), FREE_SPOT, each.total - pledged, Cause.OWNER, 0)
+        rest = Movement(
+            asset, payer, FREE_SPOT, row.other(payer), FREE_SPOT, each.total - pledged, Cause.OWNER, 0, purpose
+        )
         try:
-            hand_over(books, place, row, asset, payer, pledged)
+            hand_over(books, place, row, asset, payer, pledged, purpose)
             if rest.amount:
                 move(books, place, rest)
         except Refused as refusal:

@@ -8,10 +8,10 @@ from p2pledger.ledger.market.conditions.published import PublishedValue
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
-    NotApplicable,
     View,
 )
 from p2pledger.ledger.market.features.contracts import indexes, margin, reports, rules, views
+from p2pledger.ledger.market.features.contracts.causes import CAUSES
 from p2pledger.ledger.market.features.contracts.execution import execute_contract
 from p2pledger.ledger.market.features.contracts.invariants import check_contracts
 from p2pledger.ledger.market.features.contracts.retention import RETENTIONS
@@ -47,7 +47,7 @@ CONTRACTS: Final = Feature(
     invariants=(check_contracts,),
     encumbrancers=(Encumbrancer("contract", Bucket.PLEDGED, Table.CONTRACTS, key=ContractRow.key),),
     tasks=reports.tasks,
-    statement=NotApplicable("its payments and pledges are listed as movements; the view contract has its status"),
+    statement=(CAUSES,),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,

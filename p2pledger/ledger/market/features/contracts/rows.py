@@ -17,7 +17,7 @@ from p2pledger.ledger.market.features.contracts.terms import (
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import PartRow, Table
@@ -230,9 +230,17 @@ def end(
             move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
 
 
-def hand_over(books: Books, place: BlockContext, row: ContractRow, asset: bytes, payer: bytes, amount: int) -> None:
-    """Move pledged units to the other side, or refuse."""
+def hand_over(
+    books: Books,
+    place: BlockContext,
+    row: ContractRow,
+    asset: bytes,
+    payer: bytes,
+    amount: int,
+    purpose: Purpose | None = None,
+) -> None:
+    """Move pledged units to the other side, or refuse. Without a ``purpose``, statements show a close-out."""
     if amount:
         spot, payee = Spot(Bucket.PLEDGED, row.terms.id), row.other(payer)
         cause = Cause.OWNER if place.has(Gate.COLLATERAL_MEETS_GUARDS) else Cause.SETTLEMENT
-        move(books, place, Movement(asset, payer, spot, payee, FREE_SPOT, amount, cause, 0))
+        move(books, place, Movement(asset, payer, spot, payee, FREE_SPOT, amount, cause, 0, purpose))

@@ -17,10 +17,10 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
-    NotApplicable,
     View,
 )
 from p2pledger.ledger.market.features.corporate_actions import bonds, indexes, reports, servicing, views
+from p2pledger.ledger.market.features.corporate_actions.causes import CAUSES
 from p2pledger.ledger.market.features.corporate_actions.invariants import check_actions
 from p2pledger.ledger.market.features.corporate_actions.record_dates import end_record_date
 from p2pledger.ledger.market.features.corporate_actions.retention import RETENTIONS
@@ -65,7 +65,7 @@ CORPORATE_ACTIONS: Final = Feature(
     invariants=(check_actions,),
     encumbrancers=(Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),),
     tasks=reports.tasks,
-    statement=NotApplicable("its payments are listed as movements, and its status is public"),
+    statement=(CAUSES,),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,

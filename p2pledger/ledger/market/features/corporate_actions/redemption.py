@@ -20,7 +20,7 @@ from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.omnibus import reallocate, require_unordered
 from p2pledger.ledger.market.features.corporate_actions.payout import pay_out
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
@@ -42,7 +42,8 @@ def redeem_next(
             units = disposable(books, place, asset, account)
         if not units:
             continue
-        move(books, place, Movement(asset, account, FREE_SPOT, None, FREE_SPOT, units, Cause.REDEMPTION, 0))
+        purpose = Purpose(row, identifier)
+        move(books, place, Movement(asset, account, FREE_SPOT, None, FREE_SPOT, units, Cause.REDEMPTION, 0, purpose))
         amount = payable(terms, units) if row.total else payment_for(terms, units)
         row = pay_out(books, place, identifier, row, account, customer, amount)
     paid_to = holders[-1][0] + holders[-1][1] if len(holders) == piece else b""

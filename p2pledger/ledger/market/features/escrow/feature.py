@@ -11,6 +11,7 @@ from p2pledger.ledger.market.feature import (
     StatusEvents,
 )
 from p2pledger.ledger.market.features.escrow import indexes, reports
+from p2pledger.ledger.market.features.escrow.causes import CAUSES
 from p2pledger.ledger.market.features.escrow.invariants import check_escrows
 from p2pledger.ledger.market.features.escrow.retention import RETENTIONS
 from p2pledger.ledger.market.features.escrow.rules import RULES, EscrowRow, expire_escrow, pass_on
@@ -30,7 +31,10 @@ ESCROW: Final = Feature(
     invariants=(check_escrows,),
     encumbrancers=(Encumbrancer("escrow", Bucket.ESCROWED, Table.ESCROWS, pass_title=pass_on),),
     tasks=reports.tasks,
-    statement=(StatusEvents(EscrowRow, lambda row: row.status.name.lower(), reports.accounts_concerned),),
+    statement=(
+        CAUSES,
+        StatusEvents(EscrowRow, lambda row: row.status.name.lower(), reports.accounts_concerned),
+    ),
     exposure=_CONDITIONAL,
     cash_ladder=_CONDITIONAL,
     retention=RETENTIONS,

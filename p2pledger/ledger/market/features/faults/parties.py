@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import fields, is_dataclass
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.feature import Feature, NotApplicable
+from p2pledger.ledger.market.feature import Feature, NotApplicable, StatusEvents
 from p2pledger.ledger.market.holdings.due import DueItem
 from p2pledger.ledger.market.lookup import all_features
 from p2pledger.ledger.tables import PartRow
@@ -26,6 +26,8 @@ def _declared(books: Books, reference: bytes, features: Iterable[Feature]) -> tu
     accounts: list[bytes] = []
     for feature in features:
         for events in () if isinstance(feature.statement, NotApplicable) else feature.statement:
+            if not isinstance(events, StatusEvents):
+                continue
             key = events.row.key(reference) if issubclass(events.row, PartRow) else reference
             if (row := books.row(events.row, key)) is not None:
                 accounts += events.accounts(books, key, row)

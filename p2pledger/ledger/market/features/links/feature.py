@@ -9,6 +9,7 @@ from p2pledger.ledger.market.feature import (
     NotApplicable,
 )
 from p2pledger.ledger.market.features.links import indexes
+from p2pledger.ledger.market.features.links.causes import CAUSES
 from p2pledger.ledger.market.features.links.retention import RETENTIONS
 from p2pledger.ledger.market.features.links.rules import RULES, Crossing, Link, RetiredCrossings, check_registers
 from p2pledger.ledger.tables import Flow
@@ -25,7 +26,7 @@ LINKS: Final = Feature(
     invariants=(check_registers,),
     encumbrancers=_IMMEDIATE,
     tasks=_IMMEDIATE,
-    statement=NotApplicable("a crossing is listed as a departure and an arrival, and has no status"),
+    statement=(CAUSES,),
     exposure=_IMMEDIATE,
     cash_ladder=_IMMEDIATE,
     retention=RETENTIONS,

@@ -202,14 +202,20 @@ def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterato
             move(
                 books,
                 place,
-                Movement(moved, account, cycle.spot, target[37:69], FREE_SPOT, amount, Cause.SETTLEMENT, 0),
+                Movement(
+                    moved, account, cycle.spot, target[37:69], FREE_SPOT, amount, Cause.SETTLEMENT, 0, cycle.purpose
+                ),
             )
             debit = replace(debit, paid_in=debit.paid_in - amount, paid=debit.paid + amount)
             credit = replace(credit, paid=credit.paid + amount)
             books.put(Net, key, debit)
             books.put(Net, target, credit)
         if debit.paid_in:  # It was paid in for instructions that were removed later.
-            move(books, place, Movement(moved, account, cycle.spot, account, FREE_SPOT, debit.paid_in, Cause.RETURN, 0))
+            move(
+                books,
+                place,
+                Movement(moved, account, cycle.spot, account, FREE_SPOT, debit.paid_in, Cause.RETURN, 0, cycle.purpose),
+            )
             books.put(Net, key, replace(debit, paid_in=0))
             if key == target:  # The same row is being paid as a creditor.
                 credit = replace(credit, paid_in=0)

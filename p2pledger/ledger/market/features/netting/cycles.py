@@ -24,7 +24,7 @@ from p2pledger.ledger.market.features.settlement.credit.usage import draw_for_cy
 from p2pledger.ledger.market.features.settlement.rows import NEVER, InstructionRow, LegRow, Moment, require_instruction
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.parameters_in_force import KEYS
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
@@ -226,6 +226,7 @@ class Cycle:
     def __init__(self, books: Books, place: BlockContext, market: MarketRow) -> None:
         self.books, self.place, self.market = books, place, market
         self.id, self.spot = cycle_id(market, market.cycle), market.pay_in_spot
+        self.purpose = Purpose(market)
         row = books.row(CycleRow, CycleRow.key(self.id))
         assert row is not None, "the state is broken: a market has no cycle"
         self.row = row
@@ -298,7 +299,7 @@ class Cycle:
         amount = min(missing, available(self.books, self.place, position, self._cause))
         if amount:
             asset, account = position[:16], position[16:]
-            movement = Movement(asset, account, FREE_SPOT, account, self.spot, amount, self._cause, 0)
+            movement = Movement(asset, account, FREE_SPOT, account, self.spot, amount, self._cause, 0, self.purpose)
             try:
                 move(self.books, self.place, movement)
             except Refused:
@@ -314,7 +315,7 @@ class Cycle:
                 move(
                     self.books,
                     self.place,
-                    Movement(asset, account, FREE_SPOT, account, self.spot, amount, Cause.OWNER, 0),
+                    Movement(asset, account, FREE_SPOT, account, self.spot, amount, Cause.OWNER, 0, self.purpose),
                 )
             except Refused:
                 return False
@@ -327,7 +328,9 @@ class Cycle:
         for position, amount in drawn.items():
             asset, account, net = position[:16], position[16:], self.net(position)
             move(
-                self.books, self.place, Movement(asset, account, self.spot, account, FREE_SPOT, amount, Cause.RETURN, 0)
+                self.books,
+                self.place,
+                Movement(asset, account, self.spot, account, FREE_SPOT, amount, Cause.RETURN, 0, self.purpose),
             )
             self.put_net(position, replace(net, paid_in=net.paid_in - amount))
             self.set_short(position, True)

@@ -8,10 +8,10 @@ from p2pledger.ledger.market.conditions.markets import MarketRow, Member, Writte
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
-    NotApplicable,
     View,
 )
 from p2pledger.ledger.market.features.netting import reports, views
+from p2pledger.ledger.market.features.netting.causes import CAUSES
 from p2pledger.ledger.market.features.netting.closing import close_cycle, close_out_member, settle_or_net
 from p2pledger.ledger.market.features.netting.cover import Debt
 from p2pledger.ledger.market.features.netting.cycles import Brings, CycleRow, Entry, Gives, Net, Short
@@ -80,7 +80,7 @@ NETTING: Final = Feature(
         Encumbrancer("market", Bucket.PLEDGED, Table.NETTING, key=market_key_of),
     ),
     tasks=views.netting_tasks,
-    statement=NotApplicable("its movements are listed, and settlement reports the status of netted instructions"),
+    statement=(CAUSES,),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,

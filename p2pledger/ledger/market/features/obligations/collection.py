@@ -41,7 +41,7 @@ from p2pledger.ledger.market.features.obligations.rows import (
     reduce,
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.codec import big_bytes
@@ -58,7 +58,12 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
     reduce(books, identifier, row, amount)
     if may_use_reserved:
         reserve(books, source, row.asset, -amount)
-    move(books, place, Movement(row.asset, source, FREE_SPOT, row.creditor, FREE_SPOT, amount, Cause.OWNER, operation))
+    purpose = Purpose(row, identifier)
+    move(
+        books,
+        place,
+        Movement(row.asset, source, FREE_SPOT, row.creditor, FREE_SPOT, amount, Cause.OWNER, operation, purpose),
+    )
     if row.customer:
         credit_customer(books, row.creditor, row.asset, row.customer, amount)
     # The debt guard does not wake the creditor's queue after a collection. A full payment cannot be repeated.

@@ -7,6 +7,7 @@ from typing import Final
 from p2pledger.ledger.market.conditions.debts import Collection, Payable
 from p2pledger.ledger.market.feature import Feature, NotApplicable, View
 from p2pledger.ledger.market.features.obligations import views
+from p2pledger.ledger.market.features.obligations.causes import CAUSES
 from p2pledger.ledger.market.features.obligations.collection import collect_debts
 from p2pledger.ledger.market.features.obligations.invariants import check_obligations
 from p2pledger.ledger.market.features.obligations.rows import Claimable, Obligation, OwedBy, OwedTo
@@ -26,7 +27,7 @@ OBLIGATIONS: Final = Feature(
     invariants=(check_obligations,),
     encumbrancers=NotApplicable("an obligation sets no units aside"),
     tasks=views.tasks,
-    statement=NotApplicable("payments are listed as movements; a statement reads open obligations from the view"),
+    statement=(CAUSES,),
     exposure=views.exposure,
     cash_ladder=views.cash_flows,
     retention=NotApplicable("an obligation is deleted when nothing remains of it"),

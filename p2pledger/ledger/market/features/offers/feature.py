@@ -10,6 +10,7 @@ from p2pledger.ledger.market.feature import (
     NotApplicable,
     StatusEvents,
 )
+from p2pledger.ledger.market.features.offers.causes import CAUSES
 from p2pledger.ledger.market.features.offers.invariants import check_offers
 from p2pledger.ledger.market.features.offers.rules import RULES, OfferRow, expire_offer, withdraw_for_order
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -28,7 +29,10 @@ OFFERS: Final = Feature(
     invariants=(check_offers,),
     encumbrancers=(Encumbrancer("offer", Bucket.ESCROWED, Table.OFFERS, withdraw=withdraw_for_order),),
     tasks=_UNTIL_TAKEN,
-    statement=(StatusEvents(OfferRow, lambda row: f"{row.lots} left", lambda books, key, row: (row.by, row.taker)),),
+    statement=(
+        CAUSES,
+        StatusEvents(OfferRow, lambda row: f"{row.lots} left", lambda books, key, row: (row.by, row.taker)),
+    ),
     exposure=_UNTIL_TAKEN,
     cash_ladder=_UNTIL_TAKEN,
     retention=NotApplicable("an offer is deleted when it is taken, withdrawn or expired"),

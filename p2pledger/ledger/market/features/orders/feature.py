@@ -13,6 +13,7 @@ from p2pledger.ledger.market.feature import (
     View,
 )
 from p2pledger.ledger.market.features.orders import indexes, reports, views
+from p2pledger.ledger.market.features.orders.causes import CAUSES
 from p2pledger.ledger.market.features.orders.invariants import check_orders
 from p2pledger.ledger.market.features.orders.retention import RETENTIONS
 from p2pledger.ledger.market.features.orders.rules import RULES, expire_order
@@ -56,7 +57,10 @@ ORDERS: Final = Feature(
     invariants=(check_orders, check_bucket_sums),
     encumbrancers=NotApplicable("frozen units stay in their bucket, and a guard stops their movement"),
     tasks=_NO_DEBT,
-    statement=(StatusEvents(OrderRow, lambda row: row.status.name.lower(), reports.accounts_concerned),),
+    statement=(
+        CAUSES,
+        StatusEvents(OrderRow, lambda row: row.status.name.lower(), reports.accounts_concerned),
+    ),
     exposure=_NO_DEBT,
     cash_ladder=_NO_DEBT,
     retention=RETENTIONS,

@@ -13,6 +13,7 @@ from p2pledger.ledger.market.feature import (
     View,
 )
 from p2pledger.ledger.market.features.payments import indexes, money, reports, rules, views
+from p2pledger.ledger.market.features.payments.causes import CAUSES
 from p2pledger.ledger.market.features.payments.invariants import check_payments
 from p2pledger.ledger.market.features.payments.retention import RETENTIONS
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -31,6 +32,7 @@ PAYMENTS: Final = Feature(
     encumbrancers=(Encumbrancer("payment", Bucket.PENDING, Table.PAYMENTS, withdraw=rules.cancel_for_order),),
     tasks=reports.tasks,
     statement=(
+        CAUSES,
         StatusEvents(
             rules.Payment, lambda row: row.status.name.lower(), lambda books, key, row: (row.payer, row.payee)
         ),

@@ -35,7 +35,7 @@ from p2pledger.ledger.market.conditions.money import Money, note_paid_out, requi
 from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.ledger.tables import AssetFlag, Table, TableRow
@@ -157,13 +157,17 @@ def _make(books: Books, place: BlockContext, payment: Payment, spot: Spot) -> No
     source, target = books.row(Money, payment.source_asset), books.row(Money, payment.target_asset)
     assert source is not None, "a payment in money that nobody has authorised"
     assert target is not None, "a payment in money that nobody has authorised"
-    amount, code = payment.amount, PayAcross.code
-    burnt = Movement(payment.source_asset, payment.payer, spot, None, FREE_SPOT, amount, Cause.DESTRUCTION, code)
-    minted = Movement(payment.target_asset, None, FREE_SPOT, payment.payee, FREE_SPOT, amount, Cause.CREATION, code)
+    amount, code, purpose = payment.amount, PayAcross.code, Purpose(payment, spot.reference)
+    burnt = Movement(
+        payment.source_asset, payment.payer, spot, None, FREE_SPOT, amount, Cause.DESTRUCTION, code, purpose
+    )
+    minted = Movement(
+        payment.target_asset, None, FREE_SPOT, payment.payee, FREE_SPOT, amount, Cause.CREATION, code, purpose
+    )
     move(books, place, burnt)
     one, other = source.reserve_account, target.reserve_account
     if one != other:
-        reserves = Movement(source.reserve_asset, one, FREE_SPOT, other, FREE_SPOT, amount, Cause.OWNER, code)
+        reserves = Movement(source.reserve_asset, one, FREE_SPOT, other, FREE_SPOT, amount, Cause.OWNER, code, purpose)
         move(books, place, reserves)
     move(books, place, minted)
     note_paid_out(books, place, payment.source_asset, amount)

@@ -11,6 +11,7 @@ from p2pledger.ledger.market.feature import (
     View,
 )
 from p2pledger.ledger.market.features.recovery import indexes, porting, reports, rules, views
+from p2pledger.ledger.market.features.recovery.causes import CAUSES
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import (
@@ -29,7 +30,7 @@ RECOVERY: Final = Feature(
     invariants=(),
     encumbrancers=_NO_UNITS,
     tasks=reports.tasks,
-    statement=_NO_UNITS,
+    statement=(CAUSES,),
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=NotApplicable("an account keeps only its latest recovery"),

@@ -14,17 +14,19 @@ from dataclasses import dataclass, field
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.contracts.lateness import is_at_fault
 from p2pledger.ledger.market.features.repo.rows import (
+    DebtRow,
     Delay,
     RepoRow,
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import (
     BlockContext,
     Refused,
 )
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 
@@ -38,6 +40,8 @@ class Delivery:
     operation: int = 0
     owned: Counter[tuple[bytes, bytes]] = field(default_factory=Counter)
     pledged: Counter[tuple[bytes, bytes, bytes]] = field(default_factory=Counter)
+    steps: list[tuple[BusinessCause, RepoRow | DebtRow]] = field(default_factory=list)
+    """The events that it settles, for statements. Margin needs none."""
 
     def transfer(self, asset: bytes, giver: bytes, taker: bytes, amount: int) -> None:
         """A negative amount goes the other way."""
@@ -48,8 +52,9 @@ class Delivery:
         """A negative amount is released."""
         self.pledged[asset, account, reference] += amount
 
-    def change(self, before: RepoRow, *after: RepoRow) -> None:
+    def change(self, cause: BusinessCause, before: RepoRow, *after: RepoRow) -> None:
         """Adds the collateral that moves when one repo becomes others."""
+        self.steps.append((cause, before))
         for row, units in ((before, -before.units), *((row, row.units) for row in after)):
             if row.is_running and row.passes_title:
                 self.transfer(row.asset, row.seller, row.buyer, units)
@@ -82,22 +87,22 @@ class Delivery:
 
     def _movements(self) -> Iterator[Movement]:
         """Releases come first and new pledges last, so the same units can serve both."""
-        pledged, code = sorted(self.pledged.items()), self.operation
+        pledged, code, purpose = sorted(self.pledged.items()), self.operation, Purpose(self)
         for (asset, account, reference), amount in pledged:
             if amount < 0:
                 spot = Spot(Bucket.PLEDGED, reference)
-                yield Movement(asset, account, spot, account, FREE_SPOT, -amount, Cause.RETURN, code)
+                yield Movement(asset, account, spot, account, FREE_SPOT, -amount, Cause.RETURN, code, purpose)
         left = dict(sorted(self.owned.items()))
         for asset, giver in left:
             for taken, taker in left:
                 if taken == asset and (amount := min(-left[asset, giver], left[asset, taker])) > 0:
                     left[asset, giver] += amount
                     left[asset, taker] -= amount
-                    yield Movement(asset, giver, FREE_SPOT, taker, FREE_SPOT, amount, Cause.OWNER, code)
+                    yield Movement(asset, giver, FREE_SPOT, taker, FREE_SPOT, amount, Cause.OWNER, code, purpose)
         for (asset, account, reference), amount in pledged:
             if amount > 0:
                 spot = Spot(Bucket.PLEDGED, reference)
-                yield Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, code)
+                yield Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, code, purpose)
 
 
 def _at_fault(books: Books, place: BlockContext, movement: Movement, refusal: Refused) -> bytes | None:

@@ -39,6 +39,7 @@ from p2pledger.ledger.rule import (
     require_room,
 )
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
     Adjusted,
     ChangeRepoRate,
@@ -77,8 +78,10 @@ def _open_repo(
     return with_late_days(replace(row, noted_ms=place.time_ms), prices.day), prices
 
 
-def _change(books: Books, place: BlockContext, delivery: Delivery, before: RepoRow, *after: RepoRow) -> None:
-    delivery.change(before, *after)
+def _change(
+    books: Books, place: BlockContext, delivery: Delivery, cause: BusinessCause, before: RepoRow, *after: RepoRow
+) -> None:
+    delivery.change(cause, before, *after)
     for row in after:
         put_repo(books, place, row)
     delivery.make(books, place)
@@ -115,7 +118,14 @@ class RepriceRepoRule:
         row, prices = _open_repo(books, place, operation.repo, operation.code)
         delivery = Delivery(operation.code)
         if operation.adjust is Adjusted.COLLATERAL:
-            _change(books, place, delivery, row, _with_collateral(prices, place, row, row.asset))
+            _change(
+                books,
+                place,
+                delivery,
+                BusinessCause.REPO_REPRICING,
+                row,
+                _with_collateral(prices, place, row, row.asset),
+            )
             return
         require(row.repo_kind is not RepoKind.PLEDGE, "a pledge lends no cash: adjust its collateral")
         cash = prices.worth(row.asset, row.units)
@@ -129,7 +139,7 @@ class RepriceRepoRule:
             delivery.transfer(row.money, row.buyer, row.seller, cash - row.cash)
         after = replace(row.owing(owed), cash=cash, owed_day=day)
         require_room(0, after.amount_due(place, row.rate_day))  # The successor's row must hold it.
-        _change(books, place, delivery, row, after)
+        _change(books, place, delivery, BusinessCause.REPO_REPRICING, row, after)
 
 
 class SubstituteRepoRule:
@@ -154,7 +164,7 @@ class SubstituteRepoRule:
         if row.passes_title:  # Either side may owe more afterwards.
             for side in (row.seller, row.buyer):
                 require_unordered_side(books, place, prices.terms, side)
-        _change(books, place, Delivery(operation.code), row, after)
+        _change(books, place, Delivery(operation.code), BusinessCause.REPO_SUBSTITUTION, row, after)
         if not row.is_running:
             require_covered(prices, row.cash - prices.worth(after.asset, after.units), "collateral after its haircut")
             return
@@ -234,7 +244,7 @@ class EndRepoRule:
         if operation.release:
             require(row.repo_kind is RepoKind.PLEDGE, "only a plain pledge is released")
             ended = replace(row, status=RepoStatus.ENDED, end_day=prices.day, delay=ON_TIME)
-            _change(books, place, Delivery(operation.code), row, ended)
+            _change(books, place, Delivery(operation.code), BusinessCause.REPO_CLOSING, row, ended)
             return
         if operation.by:
             require(not row.end_day, "a repo with an end day is ended early by both sides")

@@ -7,10 +7,10 @@ from typing import Final
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
-    NotApplicable,
     View,
 )
 from p2pledger.ledger.market.features.repo import close_out, events, indexes, opening, reports, views
+from p2pledger.ledger.market.features.repo.causes import CAUSES
 from p2pledger.ledger.market.features.repo.income import collect_debt
 from p2pledger.ledger.market.features.repo.invariants import check_repos
 from p2pledger.ledger.market.features.repo.legs import settle_repo
@@ -42,7 +42,7 @@ REPO: Final = Feature(
         Encumbrancer("repo margin", Bucket.PLEDGED, Table.REPOS, key=AgreementRow.key),
     ),
     tasks=reports.tasks,
-    statement=NotApplicable("its deliveries and pledges are listed as movements; the view repo has its status"),
+    statement=(CAUSES,),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,

@@ -42,6 +42,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
     IncomeTo,
 )
@@ -116,7 +117,7 @@ def collect_debt(books: Books, place: BlockContext, reference: bytes) -> int:
     if debt.action and action.total and debt.total == payable(action.terms, debt.total_units):
         assigned = assign_unpaid(books, place, action, debt.payer, debt.payee, debt.total)
         debt = debt.owing(debt.total - assigned, debt.total_units)
-    delivery = Delivery()
+    delivery = Delivery(steps=[(BusinessCause.REPO_INCOME, debt)])
     delivery.transfer(debt.money, debt.payer, debt.payee, debt.total)
     failure, calendar = delivery.attempt(books, place), calendar_under(books, debt.agreement)
     if failure is None:

@@ -38,6 +38,7 @@ from p2pledger.ledger.rule import (
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
     RepoKind,
 )
@@ -146,7 +147,8 @@ def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery, succ
         repaid = row.amount_due(place, today) - row.cash
     else:
         after, repaid = [replace(row, status=RepoStatus.ENDED)], row.amount_due(place, today)
-    delivery.change(row, *after)
+    cause = BusinessCause.REPO_INTEREST if after[1:] else BusinessCause.REPO_CLOSING
+    delivery.change(cause if row.is_running else BusinessCause.REPO_OPENING, row, *after)
     delivery.transfer(row.money, row.seller, row.buyer, repaid)
     return after
 

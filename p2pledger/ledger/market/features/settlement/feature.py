@@ -13,6 +13,7 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.settlement import indexes, instruction_rules, reports, settling, views
 from p2pledger.ledger.market.features.settlement.agreement import expire_instruction, reindex_unmatched
+from p2pledger.ledger.market.features.settlement.causes import CAUSES
 from p2pledger.ledger.market.features.settlement.credit import rules as credit_rules
 from p2pledger.ledger.market.features.settlement.credit import views as credit_views
 from p2pledger.ledger.market.features.settlement.credit.commitments import (
@@ -111,7 +112,10 @@ SETTLEMENT: Final = Feature(
         Encumbrancer("venue", Bucket.COMMITTED, Table.CREDIT, withdraw=end_for_order, key=Position.key),
     ),
     tasks=reports.tasks,
-    statement=(StatusEvents(InstructionRow, reports.status, reports.accounts_concerned),),
+    statement=(
+        CAUSES,
+        StatusEvents(InstructionRow, reports.status, reports.accounts_concerned),
+    ),
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,

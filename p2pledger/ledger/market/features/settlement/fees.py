@@ -12,9 +12,9 @@ from functools import cache, partial
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
+from p2pledger.ledger.market.reading.causes import fee_legs, is_money
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.primitives.market.instructions import AddLegs, Instruct, Leg, Origin, legs_digest, terms_digest
-from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.forms import Operation
 
 
@@ -66,15 +66,7 @@ def _hidden(scope: Reader, books: Books, venue: bytes, legs: Sequence[LegRow | L
 
 def _fees(books: Books, venue: bytes, legs: Sequence[LegRow | Leg], *, is_complete: bool) -> set[int]:
     """While legs are missing, any cash leg may turn out to be a fee."""
-    party = cache(partial(holder_of, books))
-    givers = {party(leg.giver) for leg in legs}
-    traders = {party(leg.giver) for leg in legs if party(leg.taker) in givers}
-    fees = set()
-    for index, leg in enumerate(legs):
-        asset, giver, taker = books.asset(leg.asset), party(leg.giver), party(leg.taker)
-        if asset is None or asset.kind is not AssetKind.MONEY:
-            continue
-        is_fee = (venue and party(venue) in (giver, taker)) or (giver in traders and taker not in givers)
-        if is_fee or not is_complete:
-            fees.add(index)
-    return fees
+    is_cash = partial(is_money, books)
+    if not is_complete:
+        return {index for index, leg in enumerate(legs) if is_cash(leg.asset)}
+    return set(fee_legs(cache(partial(holder_of, books)), is_cash, venue, legs))

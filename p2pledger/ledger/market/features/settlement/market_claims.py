@@ -41,7 +41,7 @@ from p2pledger.ledger.market.features.obligations.rows import DebtCause, obligat
 from p2pledger.ledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow, LegRow
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
@@ -195,7 +195,9 @@ def _passes_on(books: Books, place: BlockContext, identifier: bytes, action: Act
     if amount:
         # Every guard is asked: what an omnibus account got may be its customers' by now.
         money, cause = action.terms.money, Cause.OWNER
-        movement = Movement(money, claim.debtor, FREE_SPOT, claim.creditor, FREE_SPOT, amount, cause, 0)
+        movement = Movement(
+            money, claim.debtor, FREE_SPOT, claim.creditor, FREE_SPOT, amount, cause, 0, Purpose(claim, identifier)
+        )
         mark = books.mark()
         try:
             move(books, place, movement)

@@ -80,7 +80,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 from p2pledger.ledger.market.holdings.backlog import backlog_of
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Note
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset, shortened
 from p2pledger.ledger.tables import AssetFlag, Table
@@ -315,6 +315,7 @@ def settle_part(
     # A limit on the size of a trade is about the whole of it.
     _judged(books, place, row, trade.legs)
     part = cut_off_part(books, identifier, row, trade, quantity)
+    books.told.append(Note(part, identifier))
     settle_instruction(books, place, part, require_instruction(books, part), operation)
     note_part(books, place, identifier, row)
 

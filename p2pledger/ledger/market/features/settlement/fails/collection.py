@@ -17,7 +17,7 @@ from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty, mandate_id
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
@@ -71,9 +71,13 @@ def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> in
         if amount <= 0:
             after = b""
             break
-        mark = books.mark()
+        mark, purpose = books.mark(), Purpose(penalty, debt.penalty[1:33])
         try:
-            move(books, place, Movement(money, account, FREE_SPOT, penalty.creditor, FREE_SPOT, amount, Cause.OWNER, 0))
+            move(
+                books,
+                place,
+                Movement(money, account, FREE_SPOT, penalty.creditor, FREE_SPOT, amount, Cause.OWNER, 0, purpose),
+            )
         except Refused:
             books.back_to(mark)
             continue

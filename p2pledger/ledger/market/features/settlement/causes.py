@@ -1,0 +1,92 @@
+"""The business causes of instructions, venue positions, penalties and market claims."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.ledger.market.feature import MovementCauses
+from p2pledger.ledger.market.features.settlement.credit.commitments import Position
+from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.ledger.market.features.settlement.market_claims import MarketClaim
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.ledger.market.holdings.buckets import Bucket
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.reading.causes import (
+    Delivery,
+    ExecutedBlock,
+    Explanation,
+    action_text,
+    delivery_of,
+)
+from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.dates import day_text
+
+
+def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
+    if movement.purpose is not None:
+        record, identifier = movement.purpose
+        if isinstance(record, Penalty):
+            detail = f"fail in {asset_text(record.asset)} on {day_text(record.day)}"
+            return Explanation(BusinessCause.PENALTY, _own_reference(block, identifier, account), detail, identifier)
+        action = block.row(ActionRow, ActionRow.key(identifier))
+        return Explanation(BusinessCause.MARKET_CLAIM, "", action_text(action), identifier)
+    identifier, is_reserved = movement.spot.reference, bool(movement.target_spot.reference)
+    if movement.spot.bucket is Bucket.COMMITTED:
+        position = block.row(Position, Position.key(identifier))
+        cause = BusinessCause.VENUE_RESERVATION if is_reserved else BusinessCause.VENUE_RELEASE
+        return Explanation(cause, counterparty=position.venue if position else b"")
+    if (terms := block.memo.get(identifier)) is None:
+        terms = block.memo[identifier] = _Terms(block, identifier)
+    if (reference := terms.references.get(account)) is None:
+        reference = terms.references[account] = _own_reference(block, block.notes.get(identifier, identifier), account)
+    if is_reserved or movement.cause is Cause.RETURN:
+        cause = BusinessCause.SETTLEMENT_RESERVATION if is_reserved else BusinessCause.SETTLEMENT_RELEASE
+        return Explanation(cause, reference, "", identifier, terms.receivers.get((account, movement.asset), b""))
+    return Explanation(terms.causes[delivery_of(movement)][account != movement.source], reference, "", identifier)
+
+
+class _Terms:
+    """The causes of an instruction's legs. ``receivers``: by deliverer and asset, leaving out fees if there is more."""
+
+    __slots__ = ("causes", "receivers", "references")
+
+    def __init__(self, block: ExecutedBlock, identifier: bytes) -> None:
+        row = block.after.row(InstructionRow, identifier)
+        assert row is not None, "a block never retires an instruction that it changes"
+        legs = tuple([Delivery(leg.giver, leg.taker, leg.asset) for leg in legs_of(block.after, identifier)])
+        self.causes = block.causes_of(legs, row.by if row.origin is Origin.VENUE else b"")
+        self.references: dict[bytes, str] = {}
+        self.receivers: dict[tuple[bytes, bytes], bytes] = {}
+        for is_fee in (True, False):
+            found: dict[tuple[bytes, bytes], bytes] = {}
+            for leg, (cause, _) in self.causes.items():
+                if (cause is BusinessCause.FEE) is is_fee:
+                    found[leg.giver, leg.asset] = b"" if (leg.giver, leg.asset) in found else leg.taker
+            self.receivers |= found
+
+
+def _own_reference(block: ExecutedBlock, identifier: bytes, account: bytes) -> str:
+    row = block.row(InstructionRow, identifier)
+    if row is None:
+        return ""
+    return reference_of_side(row, block.row(InstructionRow, row.pair) if row.pair else None, account, block.party)
+
+
+def reference_of_side(
+    row: InstructionRow, pair: InstructionRow | None, account: bytes, party: Callable[[bytes], bytes]
+) -> str:
+    """Return the reference that an account's side gave. All sides of a single instruction share its reference."""
+    if pair is None:
+        return row.reference
+    for same in (bytes, party):
+        for half in (row, pair):
+            if same(half.by) == same(account):
+                return half.reference
+    return ""
+
+
+CAUSES: Final = MovementCauses(explain, (Penalty, MarketClaim))

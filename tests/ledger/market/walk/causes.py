@@ -1,0 +1,62 @@
+"""Every movement of a block has a business cause that fits it, and the movements explain each change of a holding."""
+
+from collections import Counter
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.causes import causes_of
+from p2pledger.ledger.report import movements, told
+from p2pledger.ledger.tables import Holding, Table
+from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.names import AssetKind
+
+INSIDE_THE_ACCOUNT = (
+    "_reservation",
+    "_release",
+    "_lock",
+    "_deposit",
+    "_return",
+    "_funding",
+    "_refund",
+    "_pay_in",
+    "_collateral",
+)
+SECURITIES_ARRIVE = {"trade_purchase": True, "trade_sale": False, "free_receipt": True, "free_delivery": False}
+MONEY_ONLY = {
+    "cash_transfer",
+    "fee",
+    "penalty",
+    "coupon",
+    "dividend",
+    "market_claim",
+    "interbank_payment",
+    "repo_income",
+}
+
+
+def check_causes(before, outcome, columns, changed) -> Counter[str]:
+    """Return how often each cause occurred."""
+    stored = {account: list(own) for account, own in causes_of(before, outcome.version, told(outcome, columns)).items()}
+    books, moved, seen = Books(outcome.version), Counter(), Counter()
+    for movement in (each.movement for each in movements(outcome, columns)):
+        is_money = books.asset(movement.asset).kind is AssetKind.MONEY
+        for account in {movement.source, movement.target} - {None}:
+            found = stored[account].pop(0)
+            cause = found if isinstance(found, str) else found[0]
+            assert cause in list(BusinessCause), f"no business cause for {movement}"
+            change = movement.amount * ((account == movement.target) - (account == movement.source))
+            assert not (change and cause.endswith(INSIDE_THE_ACCOUNT)), (cause, movement)
+            assert is_money or cause not in MONEY_ONLY, (cause, movement)
+            if cause in SECURITIES_ARRIVE:
+                assert change == movement.amount * (1 if SECURITIES_ARRIVE[cause] != is_money else -1), (
+                    cause,
+                    movement,
+                )
+            moved[movement.asset + account] += change
+            seen[cause] += 1
+    assert not any(stored.values()), "a cause without a movement"
+    for row in changed:
+        if row.table is Table.HOLDINGS:
+            opening, closing = (Holding.decode(each).total if each else 0 for each in (row.before, row.after))
+            assert opening + moved.pop(row.key, 0) == closing
+    assert not any(moved.values())
+    return seen
