@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.freshness import Staleness
     from p2pledger.signers.external import ExternalSigner
 
-__version__ = "0.1.0"
+__version__ = "0.3.0"
 
 __all__ = [
     "Changed",
