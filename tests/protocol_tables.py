@@ -16,7 +16,6 @@ from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name, versions_within
 
 UNDESCRIBED = "(describe this)"
@@ -86,9 +85,6 @@ GENERATED: dict[str, Callable[[], Iterable[str]]] = {
     "buckets": lambda: table(
         ("number", "bucket", "the units are"),
         [(bucket.value, bucket.name.lower(), FACTS[bucket].what) for bucket in Bucket],
-    ),
-    "receipt-codes": lambda: table(
-        ("code", "name"), [(reason.value, reason.title) for reason in sorted(Reason) if reason.is_of_receipts]
     ),
     "articles": articles,
 }
