@@ -6,12 +6,15 @@ A row with too few or too many cells is refused with its line number, because it
 
 Numbers are normalised: ``1,050.25`` to ``1050.25``, ``871.0`` to ``871``. The decimal separator is inferred from all
 numbers in the file, since 11,885 alone is ambiguous. If they do not decide it, the file is refused.
+
+``Table`` reads a text that is in memory and stops at the first fault. A reader that streams, or reports every fault,
+uses the functions below it.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final
 
@@ -20,12 +23,13 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_NAME_LENGTH, CsvRows
 from p2pledger.primitives.text.typed_text import narrow, plain_number
 
-__all__ = ["Line", "Table"]
+__all__ = ["FURTHEST_HEADER", "BadRow", "Line", "Table", "decimal_marks", "folded", "headers", "number_in", "rows_below"]
 
 _SEPARATORS: Final = (",", ";", "\t", "|")
-_FURTHEST_HEADER: Final = 50
+FURTHEST_HEADER: Final = 50
 """Lines in which the header is looked for."""
 _MAX_NUMBER_LENGTH: Final = 100
+_SCIENTIFIC: Final = re.compile(r"(\d)[.,]?(\d*)E\+?(\d{1,2})", re.IGNORECASE)
 _POINT_OR_COMMA: Final = "Save it with a point before the decimals, as in 11.885"
 
 
@@ -77,62 +81,39 @@ class Table:
 
     def _layout(self) -> tuple[int, str, dict[str, int], int]:
         """The line of the header, what parts the cells, the place of each column, and the number of all."""
-        wanted = {_folded(name): name for name in self.columns}
+        wanted = {folded(name): name for name in self.columns}
         nearest: tuple[int, int, list[str]] = (0, 1, list(self.columns))
-        for number, line in enumerate(_lines(self.text), start=1):
-            if number > _FURTHEST_HEADER:
-                break
-            for separator in _SEPARATORS:
-                names = [_folded(cell) if len(cell) <= MAX_NAME_LENGTH else "" for cell in _cells(line, separator)]
-                places = {name: names.index(folded) for folded, name in wanted.items() if folded in names}
-                if len(places) == len(wanted):
-                    for folded, name in wanted.items():
-                        if names.count(folded) > 1:
-                            raise self.fault(number, f"column {name} stands there twice")
-                    return number, separator, places, len(names)
-                if len(places) > nearest[0]:
-                    nearest = len(places), number, [name for name in self.columns if name not in places]
+        for number, separator, cells in headers(_lines(self.text)):
+            names = list(map(folded, cells))
+            places = {name: names.index(plain) for plain, name in wanted.items() if plain in names}
+            if len(places) == len(wanted):
+                for plain, name in wanted.items():
+                    if names.count(plain) > 1:
+                        raise self.fault(number, f"column {name} stands there twice")
+                return number, separator, places, len(names)
+            if len(places) > nearest[0]:
+                nearest = len(places), number, [name for name in self.columns if name not in places]
         found, number, missing = nearest
         why = f"column {missing[0]} is missing" if found else "no line names the columns"
         raise self.fault(number, why, f"The header names {', '.join(self.columns)}")
 
     def _rows(self, header: int, separator: str) -> Iterator[tuple[int, list[str]]]:
         """The rows below the header that have something in them, each with its line."""
-        lines = _lines(self.text)
-        for _ in range(header):
-            next(lines)
-        reader = CsvRows(lines, delimiter=separator, skipinitialspace=True, strict=True)
-        while True:
-            begins = header + reader.line_count + 1
-            try:
-                row = next(reader)
-            except StopIteration:
-                return
-            except ValueError as error:
-                raise self.fault(begins, str(error)) from None
-            if any(cell.strip() for cell in row):
-                yield begins, row
+        try:
+            yield from rows_below(_lines(self.text), header, separator)
+        except BadRow as bad:
+            raise self.fault(bad.line, str(bad)) from None
 
     # --- numbers ------------------------------------------------------------------------------------------------------
 
     def _number(self, line: int, name: str, cell: str, point: str) -> str:
         if not cell:
             raise self.fault(line, f"column {name} is empty")
-        if len(cell) > _MAX_NUMBER_LENGTH:
-            raise self.fault(line, f"{name} has more than {_MAX_NUMBER_LENGTH} characters, which is no number")
-        if scientific := re.fullmatch(r"(\d)[.,]?(\d*)E\+?(\d{1,2})", cell, re.IGNORECASE):
-            first, others, power = scientific[1], scientific[2], int(scientific[3])
-            if name in self.wholes and len(others) >= power and not others[power:].strip("0"):
-                return first + others[:power]  # all of its digits are there
-            raise self.fault(line, f"{name} is {cell}, rounded by a spreadsheet", "Format the column as a number")
         try:
-            whole, _, fraction = plain_number(cell, point).partition(".")
-        except ValueError:
-            raise self.fault(line, f"{name} is {cell!r}, which is no number") from None
-        fraction = fraction.rstrip("0")
-        if name in self.wholes and fraction:
-            raise self.fault(line, f"{name} is {cell!r}, which is no whole number")
-        return f"{whole}{'.' if fraction else ''}{fraction}"
+            return number_in(cell, point, is_whole=name in self.wholes)
+        except ValueError as error:
+            hint = "Format the column as a number" if "spreadsheet" in str(error) else ""
+            raise self.fault(line, f"{name} {error}", hint) from None
 
     def _point(self, header: int, separator: str, places: Mapping[str, int]) -> str:
         """The mark before the decimals of this file."""
@@ -143,7 +124,7 @@ class Table:
         for number, row in self._rows(header, separator):
             for name in (*self.decimals, *self.wholes):
                 cell = row[places[name]].strip() if places[name] < len(row) else ""
-                points = [point for point in ".," if _fits(cell, point, is_whole=name in self.wholes)]
+                points = decimal_marks(cell, is_whole=name in self.wholes)
                 if len(points) == 1:
                     seen.setdefault(points[0], (number, cell))
                 elif points and re.search("[.,]" if name in self.wholes else ",", cell):
@@ -157,6 +138,60 @@ class Table:
         return next(iter(seen), ".")
 
 
+class BadRow(ValueError):
+    """The text cannot be split into cells from this ``line`` on."""
+
+    def __init__(self, line: int, why: str) -> None:
+        super().__init__(why)
+        self.line = line
+
+
+def headers(lines: Iterable[str]) -> Iterator[tuple[int, str, list[str]]]:
+    """Yield each possible header: its line number, a separator, and its cells by that separator."""
+    for number, line in enumerate(islice(lines, FURTHEST_HEADER), start=1):
+        for separator in _SEPARATORS:
+            yield number, separator, _cells(line, separator)
+
+
+def rows_below(lines: Iterable[str], header: int, separator: str) -> Iterator[tuple[int, list[str]]]:
+    """Yield the rows below the header that are not empty, each with its line number. Raises ``BadRow``."""
+    reader = CsvRows(islice(lines, header, None), delimiter=separator, skipinitialspace=True, strict=True)
+    while True:
+        begins = header + reader.line_count + 1
+        try:
+            row = next(reader)
+        except StopIteration:
+            return
+        except ValueError as error:
+            raise BadRow(begins, str(error)) from None
+        if any(cell.strip() for cell in row):
+            yield begins, row
+
+
+def number_in(cell: str, point: str, *, is_whole: bool = False) -> str:
+    """Return a cell's number with a point and no needless zeros. A ValueError's text follows the column's name."""
+    if len(cell) > _MAX_NUMBER_LENGTH:
+        raise ValueError(f"has more than {_MAX_NUMBER_LENGTH} characters, which is no number")
+    if scientific := _SCIENTIFIC.fullmatch(cell):
+        first, others, power = scientific[1], scientific[2], int(scientific[3])
+        if is_whole and len(others) >= power and not others[power:].strip("0"):
+            return first + others[:power]  # all of its digits are there
+        raise ValueError(f"is {cell}, rounded by a spreadsheet")
+    try:
+        whole, _, fraction = plain_number(cell, point).partition(".")
+    except ValueError:
+        raise ValueError(f"is {cell!r}, which is no number") from None
+    fraction = fraction.rstrip("0")
+    if is_whole and fraction:
+        raise ValueError(f"is {cell!r}, which is no whole number")
+    return f"{whole}{'.' if fraction else ''}{fraction}"
+
+
+def decimal_marks(cell: str, *, is_whole: bool = False) -> list[str]:
+    """Return the decimal separators with which a cell is a number: none, one, or both."""
+    return [point for point in ".," if _fits(cell, point, is_whole=is_whole)]
+
+
 def _fits(cell: str, point: str, *, is_whole: bool) -> bool:
     """Whether a cell is a number with this mark before its decimals."""
     if len(cell) > _MAX_NUMBER_LENGTH:
@@ -168,8 +203,10 @@ def _fits(cell: str, point: str, *, is_whole: bool) -> bool:
     return not is_whole or not number.partition(".")[2].strip("0")
 
 
-def _folded(name: str) -> str:
-    """A column's name without what people change: letter case, spaces, dashes."""
+def folded(name: str) -> str:
+    """A column's name without what people change: letter case, spaces, dashes. Empty for one that is too long."""
+    if len(name) > MAX_NAME_LENGTH:
+        return ""
     return "".join(letter for letter in narrow(name).casefold() if letter.isalnum())
 
 

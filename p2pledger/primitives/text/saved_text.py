@@ -19,7 +19,7 @@ from typing import Any, Final
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import parse_json, parse_toml, unique_names
 
-__all__ = ["json_of", "spoilt", "text_of", "text_value", "toml_of", "whole_number"]
+__all__ = ["encoding_of", "json_of", "plain_spaces", "spoilt", "text_of", "text_value", "toml_of", "whole_number"]
 
 _MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -46,17 +46,8 @@ _SAVE_AS_UTF8: Final = "Save it again as a text in UTF-8; a spreadsheet calls th
 
 def text_of(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None) -> str:
     """The text of a file's bytes. ``where``: its path, for whoever has to mend it. An error names the line."""
-    for begins, what in _OTHERS:
-        if data.startswith(begins):
-            raise error("this is not a text", where=where, why=f"it is {what}", hint=_SAVE_AS_UTF8, code=code)
-    encoding = "utf-8"
-    for mark, marked in _MARKS:
-        if data.startswith(mark):
-            encoding, data = marked, data[len(mark) :]
-            break
-    else:
-        if b"\0" in data[:_BEGINNING]:
-            encoding = _utf16_without_mark(data[:_BEGINNING])
+    encoding, mark_bytes = encoding_of(data, where, error=error, code=code)
+    data = data[mark_bytes:]
     try:
         text = data.decode(encoding)
     except UnicodeDecodeError as fault:
@@ -74,6 +65,24 @@ def text_of(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput
         place = _place(where, text[: text.index("\0")])
         raise error("this is not a text", where=place, why=why, hint=_SAVE_AS_UTF8, code=code)
     return text
+
+
+def encoding_of(
+    beginning: bytes, where: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None
+) -> tuple[str, int]:
+    """Return the encoding that a file's first 4 KiB show, and the length of its byte-order mark."""
+    for begins, what in _OTHERS:
+        if beginning.startswith(begins):
+            raise error("this is not a text", where=where, why=f"it is {what}", hint=_SAVE_AS_UTF8, code=code)
+    for mark, marked in _MARKS:
+        if beginning.startswith(mark):
+            return marked, len(mark)
+    return _utf16_without_mark(beginning[:_BEGINNING]) if b"\0" in beginning[:_BEGINNING] else "utf-8", 0
+
+
+def plain_spaces(text: str) -> str:
+    """Replace non-breaking spaces by plain ones."""
+    return text if text.isascii() else text.translate(_SPACES)
 
 
 def _place(where: str, before: str) -> str:

@@ -1,0 +1,170 @@
+"""``p2pledger import``."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
+from p2pledger.cli.shared.sending import TimeoutOption
+from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from p2pledger.importing import Format, Report
+
+_PROGRESS_EVERY_S: Final = 1.0
+_MAX_DRAFTS_SHOWN: Final = 20
+
+
+@command
+def import_files(
+    files: Annotated[list[Path] | None, typer.Argument(help="Workbooks, CSV files or their folders.")] = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Check every row against the ledger; send nothing.")] = False,
+    show: Annotated[bool, typer.Option("--show", help="Print the rows as they are read; needs no ledger.")] = False,
+    template: Annotated[
+        Path | None,
+        typer.Option("--template", metavar="PATH", help="Write empty tables: to NAME.xlsx, a folder, or - to print."),
+    ] = None,
+    sample: Annotated[
+        Path | None, typer.Option("--sample", metavar="PATH", help="Write filled tables: to NAME.xlsx or a folder.")
+    ] = None,
+    decimal: Annotated[
+        str, typer.Option("--decimal", metavar=".|,", help="The decimal separator, if the numbers do not show it.")
+    ] = "",
+    dates: Annotated[
+        str, typer.Option("--dates", metavar="dmy|mdy", help="The order in 01/02/2026, if the dates do not show it.")
+    ] = "",
+    encoding: Annotated[
+        str, typer.Option("--encoding", metavar="NAME", help="Of CSV files that are not Unicode, such as gb18030.")
+    ] = "",
+    ignore: Annotated[
+        list[str] | None, typer.Option("--ignore", metavar="NAME", help="A column or sheet to leave out; repeatable.")
+    ] = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Import parties, instruments, opening holdings and trades from a workbook or CSV files.
+
+    Every row is checked first, and nothing is sent if one is bad (exit code 2). A row enters once: after a crash, run
+    the same command again. Rows that others must sign become drafts. At the end the holdings are reconciled with the
+    files (exit code 1 on a break or a refusal).
+
+    \b
+    Examples: p2pledger import --sample market.xlsx
+              p2pledger import market.xlsx --dry-run
+              p2pledger import parties.csv trades.csv --encoding gb18030
+    """
+    from p2pledger import importing
+
+    if template or sample:
+        if files or dry_run or show or (template and sample):
+            raise InvalidInput("--template and --sample take no files, and exclude other actions", code="usage")
+        _write(template, sample, as_json)
+        return
+    format = importing.Format(decimal, dates, encoding, ignore or ())
+    if show:
+        if as_json:
+            raise InvalidInput("--show prints a JSON object for each row", hint="Leave --json out", code="usage")
+        _show(files or [], format)
+        return
+    report = importing.import_market_sync(
+        files or [],
+        directory,
+        dry_run=dry_run,
+        format=format,
+        node=node,
+        timeout_s=timeout,
+        progress=_Progress(),
+        on_problem=(lambda problem: None) if as_json else print,
+    )
+    if as_json:
+        values = asdict(report)
+        values["breaks"] = [
+            {**asdict(each), "expected": f"{each.expected:f}", "actual": f"{each.actual:f}"} for each in report.breaks
+        ]
+        emit("p2pledger.import/1", {"ok": report.ok, "is_complete": report.is_complete, **values})
+    else:
+        _print(report)
+    if not report.ok:
+        raise SystemExit(ExitCode.FAILED if report.is_valid else ExitCode.USAGE)
+
+
+def _write(template: Path | None, sample: Path | None, as_json: bool) -> None:
+    from p2pledger import importing
+    from p2pledger.importing.columns import TABLES
+
+    path = template or sample
+    assert path is not None
+    if str(path) == "-":
+        if sample:
+            raise InvalidInput("a sample has four tables", hint="Name a folder, or a file NAME.xlsx", code="usage")
+        if not as_json:
+            print("\n\n".join(f"# {name}\n{','.join(one.name for one in each)}" for name, each in TABLES.items()))
+    else:
+        (importing.write_template if template else importing.write_sample)(path)
+        say(f"wrote {path}")
+    if as_json:
+        columns = {name: [one.name for one in each] for name, each in TABLES.items()}
+        emit("p2pledger.import-template/1", {"path": str(path), "tables": columns})
+
+
+def _show(files: list[Path], format: Format) -> None:
+    from p2pledger import importing
+
+    is_valid = True
+    for found in importing.read_rows(files, format):
+        if isinstance(found, importing.Problem):
+            is_valid = False
+            say(str(found))
+        else:
+            print(json.dumps({"table": found[0], **found[1]}, ensure_ascii=False))
+    if not is_valid:
+        raise SystemExit(ExitCode.USAGE)
+
+
+def _print(report: Report) -> None:
+    if not report.is_valid:
+        sys.stdout.flush()
+        say(f"{counted(report.problem_count, 'problem')}; nothing was sent")
+        return
+    titles = ("to enter" if report.is_dry_run else "entered", "already there", "drafted", "waiting", "failed")
+    rows = [(name, *(f"{count:,}" for count in asdict(each).values())) for name, each in report.tables.items()]
+    print(table(("", *titles), rows, right=titles))
+    if any(report.trades.values()):
+        print("trades on the ledger: " + ", ".join(f"{count:,} {name}" for name, count in report.trades.items()))
+    if report.drafts:
+        drafts = [(draft, "; ".join(names)) for draft, names in report.drafts.items()]
+        print(table(("draft", "has yet to sign"), drafts[:_MAX_DRAFTS_SHOWN]))
+        say("Each signer runs 'p2pledger draft list WHO' and 'p2pledger draft sign ID WHO'. Then import again.")
+    for each in report.breaks:
+        print(f"BREAK  {each}")
+    if report.is_dry_run:
+        print("dry run: nothing was sent")
+    elif report.breaks:
+        print(f"NOT RECONCILED: {len(report.breaks):,} of {counted(report.reconciled, 'holding')} differ")
+        say("Business that is not in the files also changes holdings; 'p2pledger statement' lists each movement.")
+    else:
+        hidden = f"; {report.unreadable:,} more may not be read here" if report.unreadable else ""
+        print(f"reconciled: no break in {counted(report.reconciled, 'holding')}{hidden}")
+
+
+class _Progress:
+    """Prints a line when a stage begins or ends, and each second in between."""
+
+    def __init__(self) -> None:
+        self._stage, self._done, self._printed_s = "", 0, 0.0
+
+    def __call__(self, stage: str, done: int, total: int) -> None:
+        is_due = done == total or time.monotonic() - self._printed_s >= _PROGRESS_EVERY_S
+        if stage != self._stage or (is_due and done != self._done):
+            self._stage, self._done, self._printed_s = stage, done, time.monotonic()
+            say(f"{stage}: {done:,} of {total:,}" if total else f"{stage}: {done:,}" if done else stage)

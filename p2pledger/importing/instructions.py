@@ -1,0 +1,219 @@
+"""A trade as a settlement instruction, and the search for it on the ledger.
+
+The seller instructs with a salt that follows from the reference, so the ledger refuses the reference a second time. A
+row whose seller was edited would have another identifier; the search by reference finds its first version.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import AsyncExitStack, suppress
+from functools import partial
+from typing import Final, NamedTuple
+
+from p2pledger.api.client import Client, RequestFailed
+from p2pledger.api.queries import Questions
+from p2pledger.api.retired import NO_ANSWER, history_of, retirement_of
+from p2pledger.importing.market import Market, Position
+from p2pledger.importing.sending import salt_of
+from p2pledger.importing.staging import Progress, Row, Staging, State
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow
+from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
+from p2pledger.primitives.names import asset_text, object_id
+from p2pledger.primitives.responses.views import InstructionList, InstructionStatement
+from p2pledger.primitives.text.dates import DAY_MS, day_text
+from p2pledger.primitives.text.typed_text import narrow
+
+SETTLED: Final = "settled"
+PENDING: Final = "pending"
+CANCELLED: Final = "cancelled"
+_PAGE: Final = 1_000
+_LOOKUPS_A_PAGE: Final = 10
+"""A page of the table costs about as much as looking up so many trades."""
+
+
+def reference_salt(reference: str) -> bytes:
+    """References that differ only in letter case, width or leading zeros are one: spreadsheets change these."""
+    return salt_of("trade", re.sub(r"^0+(?=\d+$)", "", narrow(reference).casefold()))
+
+
+class Trade(NamedTuple):
+    """A checked row. ``amount`` is 0 for a delivery free of payment."""
+
+    salt: bytes
+    reference: str
+    trade_day: int
+    settle_day: int
+    seller: bytes
+    buyer: bytes
+    asset: bytes
+    quantity: int
+    money: bytes
+    amount: int
+    calendar: str
+
+    @property
+    def id(self) -> bytes:
+        return object_id(Instruct.code, self.seller, self.salt)
+
+    def instruct(self) -> Instruct:
+        legs = (Leg(self.seller, self.buyer, self.asset, self.quantity),) + (
+            (Leg(self.buyer, self.seller, self.money, self.amount),) if self.amount else ()
+        )
+        terms = (self.reference, self.trade_day, self.settle_day, self.calendar)
+        return Instruct(self.seller, self.salt, Origin.PARTY, self.buyer, *terms, 0, len(legs), legs)
+
+    def changes(self, amounts: Sequence[int] = ()) -> Iterator[tuple[Position, int]]:
+        """Yield the changes of holdings when it settles, or when these ``amounts`` of its legs do."""
+        quantity, amount = amounts or (self.quantity, self.amount)
+        yield (self.seller, self.asset), -quantity
+        yield (self.buyer, self.asset), quantity
+        if amount:
+            yield (self.buyer, self.money), -amount
+            yield (self.seller, self.money), amount
+
+
+class Search:
+    """Marks the trades that the ledger has as present, with their status, and notes those that have changed."""
+
+    def __init__(self, market: Market, staging: Staging, progress: Progress) -> None:
+        self._market, self._staging, self._progress = market, staging, progress
+        self._own = set(market.own)
+
+    async def all(self) -> None:
+        counts = self._staging.counts("trades")
+        total = counts[State.NEW] + counts[State.PRESENT]
+        if not total:
+            return
+        is_scanned = self._market.reads_all and await self._scan(1 + total // _LOOKUPS_A_PAGE)
+        retirement = await retirement_of(self._market.client)
+        if is_scanned and not retirement.height:
+            return
+        last_day = retirement.until_ms // DAY_MS + 1 if retirement.height else -1
+        async with AsyncExitStack() as stack:
+            past, done = await self._index(stack), 0
+            for page in self._staging.pages("trades", State.NEW, *[State.PRESENT] * (not is_scanned)):
+                for row in page:
+                    if row.day <= last_day or not is_scanned:
+                        await self._look_up(row, past if row.day <= last_day else None, by_reference=not is_scanned)
+                self._progress("looking up", done := done + len(page), total)
+
+    async def again(self, rows: Iterable[Row]) -> None:
+        """Read the present status of trades that are known to be on the ledger."""
+        async with AsyncExitStack() as stack:
+            past = await self._index(stack)
+            for row in rows:
+                await self._look_up(row, past, by_reference=False)
+
+    async def _index(self, stack: AsyncExitStack) -> Questions | None:
+        """Open an index, if records have retired and a node has one."""
+        client = self._market.client
+        try:
+            height = (await retirement_of(client)).height
+            return await stack.enter_async_context(history_of(client, height)) if height else None
+        except RequestFailed as error:
+            if error.code not in NO_ANSWER:
+                raise
+            return None
+
+    async def _scan(self, max_pages: int) -> bool:
+        """Go through the table of all instructions. Return False if it has more pages than that is worth."""
+        client, after = self._market.client, b""
+        for number in range(max_pages):
+            lines = (await client.rows(InstructionRow.table, after=after, limit=_PAGE)).lines
+            for identifier, data in lines:
+                found = InstructionRow.decode(data)
+                if not (row := self._staging.find("trades", reference_salt(found.reference))):
+                    continue
+                if row.state not in (State.NEW, State.PRESENT):
+                    continue
+                trade = Trade(*row.data)
+                if identifier == trade.id and found.legs_digest == trade.instruct().digest:
+                    self._present(row, _status(found.processing.name.lower(), found.settlement.name.lower()))
+                else:
+                    await self._compare(row, client, await _instruction(client, identifier))
+            if len(lines) < _PAGE:
+                return True
+            after = lines[-1][0]
+            self._progress("looking up", (number + 1) * _PAGE, 0)
+        return False
+
+    async def _look_up(self, row: Row, past: Questions | None, *, by_reference: bool) -> None:
+        trade, client, is_retired = Trade(*row.data), self._market.client, False
+        for asked in (client, past) if past else (client,):
+            try:
+                return await self._compare(row, asked, await _instruction(asked, trade.id))
+            except RequestFailed as error:
+                if error.code not in ("unknown_instruction", "not_entitled", "retired", "pruned"):
+                    raise
+                is_retired |= error.code == "retired"
+        if is_retired:  # Only its identifier is left. If it was cancelled, the reconciliation shows that.
+            return self._present(row, SETTLED)
+        if by_reference:
+            for each in (await client.instruction_list(reference=trade.reference)).statement.lines:
+                await self._compare(row, client, await _instruction(client, each.line.id))
+        if past:
+            retired = await past.view(InstructionList, "retired_instructions", trade.reference, b"", b"")
+            for line in retired.statement.lines:
+                if line.reference == trade.reference:
+                    await self._compare(row, past, await _instruction(past, line.id))
+        return None
+
+    async def _compare(self, row: Row, asked: Questions, found: InstructionStatement) -> None:
+        """Decide whether an instruction with the row's reference is that row, its earlier version, or neither."""
+        trade, line = Trade(*row.data), found.line
+        status, is_same = _status(line.processing, line.settlement), found.digest == trade.instruct().digest
+        if line.id != trade.id:
+            if status == CANCELLED:
+                return
+            if is_same and (line.by == trade.seller or line.matching == "matched"):  # It came another way.
+                return self._present(row, status)
+            is_imported = line.id == object_id(Instruct.code, line.by, trade.salt)
+            if not is_imported or self._own.isdisjoint((line.by, line.counterparty)):
+                return
+        elif is_same:
+            return self._present(row, status)
+        column, present = self._difference(trade, found)
+        if column in ("quantity", "amount"):
+            with suppress(RequestFailed):  # After a partial settlement, the legs hold only the rest.
+                await _instruction(asked, part_id(line.id, 1))
+                left = (*(leg.amount for leg in found.legs), 0)[:2]
+                return self._present(row, status, () if status == SETTLED else left)
+        cause = f"trade {line.reference} is on the ledger with {present}. Cancel or reverse it, and use a new reference"
+        return self._staging.fail(row, column, cause)
+
+    def _difference(self, trade: Trade, found: InstructionStatement) -> tuple[str, str]:
+        """Return the first column that differs, and its value on the ledger."""
+        market, delivery, payment = self._market, found.legs[0], found.legs[-1]
+        paid = payment.amount if len(found.legs) > 1 else 0
+        for column, differs, present in (
+            ("seller", delivery.giver != trade.seller, market.name(delivery.giver)),
+            ("buyer", delivery.taker != trade.buyer, market.name(delivery.taker)),
+            ("instrument", delivery.asset != trade.asset, asset_text(delivery.asset)),
+            ("trade_date", found.trade_day != trade.trade_day, day_text(found.trade_day)),
+            ("settlement_date", found.line.settle_day != trade.settle_day, day_text(found.line.settle_day)),
+            ("calendar", found.calendar != trade.calendar, found.calendar or "none"),
+            ("currency", paid and payment.asset != trade.money, asset_text(payment.asset)),
+            ("quantity", delivery.amount != trade.quantity, market.amount(delivery.asset, delivery.amount)),
+            ("amount", paid != trade.amount, market.amount(payment.asset, paid) if paid else "0"),
+        ):
+            if differs:
+                return column, f"the {column.replace('_', ' ')} {present}"
+        return "", "other terms"
+
+    def _present(self, row: Row, status: str, unsettled: Sequence[int] = ()) -> None:
+        if row.state in (State.NEW, State.SHORT):
+            self._staging.mark(row, State.PRESENT)
+        self._staging.set_status(row, status, unsettled)
+
+
+async def _instruction(asked: Questions, identifier: bytes) -> InstructionStatement:
+    """Unlike ``Client.instruction``, this opens no session with an index for each unknown identifier."""
+    view = partial(Questions.view, asked) if isinstance(asked, Client) else asked.view
+    return (await view(InstructionStatement, "instruction", identifier)).statement
+
+
+def _status(processing: str, settlement: str) -> str:
+    return SETTLED if settlement == "settled" else CANCELLED if processing in ("cancelled", "rejected") else PENDING

@@ -1,0 +1,99 @@
+"""The result of an import."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Final
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.text.display import visible
+
+MAX_LISTED: Final = 1_000
+"""Problems and drafts that a report lists."""
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """A bad or refused row. ``row`` counts as an editor does; it is 0 if the whole file or sheet is meant."""
+
+    file: str
+    sheet: str
+    row: int
+    column: str
+    cause: str
+
+    def __str__(self) -> str:
+        parts = (("sheet", self.sheet), ("row", self.row), ("column", self.column))
+        return visible(f"{', '.join([self.file, *(f'{word} {part}' for word, part in parts if part)])}: {self.cause}")
+
+
+@dataclass(frozen=True, slots=True)
+class Counts:
+    """The rows of one table.
+
+    ``new``: entered by this run, or to be entered after a dry run. ``present``: on the ledger before. ``drafted``: in
+    a draft that lacks signatures. ``waiting``: for another row's draft, or for room among the open drafts.
+    """
+
+    new: int = 0
+    present: int = 0
+    drafted: int = 0
+    waiting: int = 0
+    failed: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Break:
+    """A holding that differs from what the files lead to."""
+
+    party: str
+    asset: str
+    expected: Decimal
+    actual: Decimal
+
+    def __str__(self) -> str:
+        return visible(f"{self.party} holds {self.actual:,f} {self.asset}, but the files lead to {self.expected:,f}")
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """What an import found and did. If ``is_valid`` is false, the files have bad rows and nothing was sent.
+
+    ``problems`` has the first 1,000 of ``problem_count``. ``trades`` counts those on the ledger as ``settled``,
+    ``pending`` and ``cancelled``. ``drafts`` has up to 1,000 identifiers of open drafts, each with who has yet to sign.
+    ``reconciled`` counts the holdings that were compared, and ``unreadable`` those that a closed network hides.
+    """
+
+    is_valid: bool
+    is_dry_run: bool
+    tables: Mapping[str, Counts]
+    trades: Mapping[str, int]
+    problems: tuple[Problem, ...]
+    problem_count: int
+    drafts: Mapping[str, tuple[str, ...]]
+    reconciled: int = 0
+    unreadable: int = 0
+    breaks: tuple[Break, ...] = ()
+
+    @property
+    def ok(self) -> bool:
+        """Whether there is no problem and no break. Rows may still wait for signatures."""
+        return not self.problem_count and not self.breaks
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all rows are on the ledger, and ``ok``."""
+        left = (each.drafted + each.waiting + each.new * self.is_dry_run for each in self.tables.values())
+        return self.ok and not any(left)
+
+    def check(self) -> Report:
+        """Return itself if ``ok``. Raises InvalidInput ``bad_rows``, or P2PLedgerError ``not_reconciled``."""
+        if not self.is_valid:
+            what = f"nothing was sent, because of problems in the files ({self.problem_count:,})"
+            raise InvalidInput(what, why=str(self.problems[0]), code="bad_rows")
+        if not self.ok:
+            why = str((*self.problems, *self.breaks)[0])
+            raise P2PLedgerError("the ledger does not agree with the files", why=why, code="not_reconciled")
+        return self

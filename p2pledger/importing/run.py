@@ -1,0 +1,166 @@
+"""One run of an import: read, check, enter, reconcile."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from decimal import Decimal
+from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2pledger.api.client import ConnectionLost, TimedOut
+from p2pledger.cluster.remote import Remote
+from p2pledger.importing.cells import Format
+from p2pledger.importing.columns import TABLES
+from p2pledger.importing.holdings import Holdings
+from p2pledger.importing.instructions import CANCELLED, PENDING, SETTLED
+from p2pledger.importing.market import Market, Position
+from p2pledger.importing.reading import Files, stage
+from p2pledger.importing.report import MAX_LISTED, Break, Counts, Problem, Report
+from p2pledger.importing.sending import Sender
+from p2pledger.importing.staging import Progress, Staging, State
+from p2pledger.importing.standing import Standing
+from p2pledger.importing.trades import Trades
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import asset_text
+
+_ATTEMPTS: Final = 3
+"""Of reading holdings and trades while neither changes."""
+_ON_LEDGER: Final = (State.PRESENT, State.ENTERED)
+_STATED: Final = (*_ON_LEDGER, State.NEW, State.DRAFTED, State.WAITING)
+
+
+async def import_market(
+    files: Files,
+    directory: str | Path,
+    *,
+    dry_run: bool = False,
+    format: Format | None = None,
+    node: str = "",
+    timeout_s: float = 60.0,
+    progress: Progress = lambda stage, done, total: None,
+    on_problem: Callable[[Problem], None] = lambda problem: None,
+) -> Report:
+    """Import files into the network of a cluster's or an institution's ``directory``, with the keys there.
+
+    Nothing is sent if a row is bad, or in a ``dry_run``. Bad rows, refusals and breaks are in the report, not raised;
+    ``on_problem`` gets every problem, however many there are. ``progress`` may be called from another thread.
+    ``timeout_s`` is for each 1,024 rows. After any error or cancellation, calling it again continues the import.
+    """
+    remote = Remote(Path(directory))
+    with Staging() as staging:
+
+        def reading(stage: str, done: int, total: int) -> None:
+            trio.from_thread.check_cancelled()
+            progress(stage, done, total)
+
+        await trio.to_thread.run_sync(stage, staging, files, format or Format(), reading)
+        try:
+            async with remote.connect(node=node) as client:
+                market = Market(remote, client)
+                await market.load()
+                sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
+                report = await _Run(market, staging, sender, progress).run()
+        except (TimedOut, ConnectionLost) as error:
+            error.hint = "Run the same import again: it continues, and enters no row twice"
+            raise
+        for problem in staging.problems():
+            on_problem(problem)
+        return report
+
+
+def import_market_sync(files: Files, directory: str | Path, **options: Any) -> Report:
+    """``import_market`` for programs without Trio. In asyncio, pass it to ``asyncio.to_thread``."""
+    return trio.run(partial(import_market, files, directory, **options))
+
+
+class _Run:
+    def __init__(self, market: Market, staging: Staging, sender: Sender, progress: Progress) -> None:
+        self._market, self._staging, self._sender, self._progress = market, staging, sender, progress
+        self._standing, self._holdings = Standing(market, staging), Holdings(market, staging)
+        self._trades = Trades(market, staging, progress)
+        self._accounts: set[bytes] = set()
+
+    async def run(self) -> Report:
+        market, holdings, trades = self._market, self._holdings, self._trades
+        if not market.own:
+            hint = "Put the key file of a registered party into keys/"
+            raise InvalidInput("no party's keys are here", where=str(market.remote.directory), hint=hint, code="no_key")
+        self._progress("checking", 0, 0)
+        for table in (self._standing, holdings, trades):
+            await table.check()
+        self._accounts = {account for account, _ in (*holdings.stated(*_STATED), *trades.positions)}
+        held = await self._steady(trades.search.all)
+        await holdings.check_empty(held)
+        await trades.check_dates()
+        if not self._staging.problem_count:  # Otherwise every trade that depends on a bad row would be named too.
+            free = Counter({place: units for place, (units, _) in held.items()})
+            free.update(holdings.stated(State.NEW))
+            await trades.check_funds(free)
+        if self._staging.problem_count:
+            return self._report(is_valid=False)
+        opening = Counter({place: sum(units) for place, units in held.items()})
+        opening.subtract(await trades.moved())
+
+        await self._sender.load()
+        for table in (self._standing, holdings, trades):
+            await table.enter(self._sender)
+        return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
+
+    async def _steady(self, read_trades: Callable[[], Any]) -> dict[Position, tuple[int, int]]:
+        """Return holdings that fit the statuses of the trades: the ledger may settle some while they are read."""
+        held = await self._market.holdings(self._accounts)
+        for _ in range(_ATTEMPTS):
+            await read_trades()
+            before, held = held, await self._market.holdings(self._accounts)
+            if held == before:
+                break
+        return held
+
+    async def _reconcile(self, opening: Mapping[Position, int]) -> Report:
+        """Compare each holding with its opening units plus the settled trades.
+
+        The files state the opening units by a row. Without one they are 0 if the party has other rows, and the files
+        list it or the asset. Otherwise they are ``opening``: what the ledger had, less the trades that had settled.
+        """
+        market = self._market
+        self._progress("reconciling", 0, 0)
+        held = await self._steady(self._trades.refresh)
+        moved, entered = await self._trades.moved(), self._holdings.stated(*_ON_LEDGER)
+        stated = self._holdings.stated(*_STATED).keys()
+        holders, places = {account for account, _ in stated}, stated | self._trades.positions
+        assets = {asset for _, asset in places}
+
+        def starts_from_files(place: Position) -> bool:
+            return place in stated or (place[0] in holders and not market.listed.isdisjoint(place))
+
+        places |= {place for place in held if place[1] in assets and starts_from_files(place)}
+        places = {place for place in places if market.absent.isdisjoint(place)}
+        readable, breaks = [place for place in places if market.may_read(*place)], []
+        for place in readable:
+            expected = (entered if starts_from_files(place) else opening).get(place, 0) + moved[place]
+            if expected != (actual := sum(held.get(place, ()))):
+                amounts = (Decimal(f"{units}e-{market.assets[place[1]].decimals}") for units in (expected, actual))
+                breaks.append(Break(market.name(place[0]), asset_text(place[1]), *amounts))
+        return replace(
+            self._report(is_valid=True),
+            reconciled=len(readable),
+            unreadable=len(places) - len(readable),
+            breaks=tuple(sorted(breaks, key=lambda each: (each.party, each.asset))),
+        )
+
+    def _report(self, *, is_valid: bool) -> Report:
+        staging, tables = self._staging, {}
+        for table in TABLES:
+            rows = staging.counts(table)
+            new, failed = rows[State.NEW] + rows[State.ENTERED], rows[State.FAILED] + rows[State.UNREADABLE]
+            tables[table] = Counts(new, rows[State.PRESENT], rows[State.DRAFTED], rows[State.WAITING], failed)
+        trades = dict.fromkeys((SETTLED, PENDING, CANCELLED), 0) | staging.statuses()
+        problems = tuple(islice(staging.problems(), MAX_LISTED))
+        sender = self._sender
+        return Report(is_valid, sender.is_dry_run, tables, trades, problems, staging.problem_count, sender.drafts)
