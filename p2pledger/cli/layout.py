@@ -385,6 +385,7 @@ SECTIONS: Final = {
     ),
     "Trade and settle": (
         _TX,
+        Entry("import", "Import a market from a workbook or CSV files.", "trading.importing:import_files"),
         _group("draft", "Collect several parties' signatures for a transaction.", target="trading.drafts:app"),
         _INSTRUCTION,
         _group("message", "Receive and write ISO 20022 messages.", target="trading.messages:app"),

@@ -65,7 +65,9 @@ class Holdings:
                 self._staging.fail(row, "quantity", f"{holds}, so this is no opening holding")
 
     async def enter(self, sender: Sender) -> None:
-        await sender.enter((list(map(self._job, page)) for page in self._staging.pages("holdings", State.NEW)), self._done)
+        await sender.enter(
+            (list(map(self._job, page)) for page in self._staging.pages("holdings", State.NEW)), self._done
+        )
 
     def _job(self, row: Row) -> Job:
         (account, asset, amount), markers = row.data, self._markers(row)

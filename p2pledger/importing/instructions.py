@@ -167,12 +167,12 @@ class Search:
         status, is_same = _status(line.processing, line.settlement), found.digest == trade.instruct().digest
         if line.id != trade.id:
             if status == CANCELLED:
-                return
+                return None
             if is_same and (line.by == trade.seller or line.matching == "matched"):  # It came another way.
                 return self._present(row, status)
             is_imported = line.id == object_id(Instruct.code, line.by, trade.salt)
             if not is_imported or self._own.isdisjoint((line.by, line.counterparty)):
-                return
+                return None
         elif is_same:
             return self._present(row, status)
         column, present = self._difference(trade, found)

@@ -60,7 +60,8 @@ class Market:
         client, after = self.client, b""
         self._names = await all_names(client)
         self._accounts = dict(self._names.accounts)
-        while page := (await client.directory(after=after)).statement:
+        while True:
+            page = (await client.directory(after=after)).statement
             self.parties.update((line.account, line) for line in page.lines if line.name)
             if not (after := page.next):
                 break

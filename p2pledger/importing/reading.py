@@ -144,7 +144,9 @@ class _Reader:
                 shown = (name if isinstance(name, str) else name[1])[:60]
                 known = suggestion(shown, [column.name for column in columns])
                 cause = f"{table} have no such column; leave it out with --ignore. {known}"
-                self._staging.problem(source, header, shown, "it is there twice" if plain[at] in _KNOWN[table] else cause)
+                self._staging.problem(
+                    source, header, shown, "it is there twice" if plain[at] in _KNOWN[table] else cause
+                )
         missing = [column for column, at in zip(columns, places, strict=True) if at is None and column.is_required]
         for column in missing:
             self._staging.problem(source, header, column.name, f"{table} need this column")

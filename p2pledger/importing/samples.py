@@ -93,7 +93,9 @@ def _trades(count: int, isins: Sequence[str]) -> Iterator[Sequence[object]]:
         fen = quantity * round(_SECURITIES[at][3] * random.uniform(0.98, 1.02))
         if quantity > _UNITS + gained[seller, isin] or fen > _FEN + gained[buyer, _MONEY]:
             continue
-        gained.update({(seller, isin): -quantity, (buyer, isin): quantity, (buyer, _MONEY): -fen, (seller, _MONEY): fen})
+        gained.update(
+            {(seller, isin): -quantity, (buyer, isin): quantity, (buyer, _MONEY): -fen, (seller, _MONEY): fen}
+        )
         traded = today - timedelta(days=(4, 4, 4, 3, 3, 3, 2, 2, 2, 0)[10 * number // count])
         number += 1
         dates, amount = (traded, traded + timedelta(days=2)), Decimal(fen).scaleb(-2)

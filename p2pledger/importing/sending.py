@@ -83,7 +83,12 @@ class Sender:
                 if not (after := page.next):
                     break
 
-    async def enter(self, pages: Iterable[Sequence[Job]], done: Callable[[Job, Outcome], object], after_page: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint) -> None:
+    async def enter(
+        self,
+        pages: Iterable[Sequence[Job]],
+        done: Callable[[Job, Outcome], object],
+        after_page: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+    ) -> None:
         """Send pages of jobs in order, and call ``done`` for each that was sent. Mark the rows of the others.
 
         A thread signs the next page while the ledger executes this one.

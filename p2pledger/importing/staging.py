@@ -170,7 +170,7 @@ class Staging:
     def problems(self) -> Iterator[Problem]:
         """Yield all problems in the order of the files."""
         for source, line, column, cause in self._sql.execute("SELECT * FROM problems ORDER BY source, line, rowid"):
-            yield Problem(*self._sources[source], line, column, cause)
+            yield Problem(self._sources[source][0], self._sources[source][1], line, column, cause)
 
 
 _ROW: Final = "id, source, line, state, day, data"

@@ -26,7 +26,9 @@ _MAX_DRAFTS_SHOWN: Final = 20
 @command
 def import_files(
     files: Annotated[list[Path] | None, typer.Argument(help="Workbooks, CSV files or their folders.")] = None,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Check every row against the ledger; send nothing.")] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Check every row against the ledger; send nothing.")
+    ] = False,
     show: Annotated[bool, typer.Option("--show", help="Print the rows as they are read; needs no ledger.")] = False,
     template: Annotated[
         Path | None,

@@ -23,7 +23,17 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_NAME_LENGTH, CsvRows
 from p2pledger.primitives.text.typed_text import narrow, plain_number
 
-__all__ = ["FURTHEST_HEADER", "BadRow", "Line", "Table", "decimal_marks", "folded", "headers", "number_in", "rows_below"]
+__all__ = [
+    "FURTHEST_HEADER",
+    "BadRow",
+    "Line",
+    "Table",
+    "decimal_marks",
+    "folded",
+    "headers",
+    "number_in",
+    "rows_below",
+]
 
 _SEPARATORS: Final = (",", ";", "\t", "|")
 FURTHEST_HEADER: Final = 50
