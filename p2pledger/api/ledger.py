@@ -6,7 +6,8 @@
 
 Every operation of docs/reference/operations.md can be done by its name and fields: ``ledger.do("issue",
 asset="CNY@ICBC", target="broker-1", amount="12.50")``, or as a method, ``ledger.market.issue(...)``. Values are written
-as on the command line, and an instruction is called by its reference. An amount is a text, an int or a Decimal in units
+as on the command line, and a record is named by a unique prefix of its identifier, or an instruction by its
+reference. An amount is a text, an int or a Decimal in units
 of its asset, never a float, which is not exact. Keys sign whose accounts have to; where one is not at hand,
 InvalidInput ``no_key`` names the account, and ``ledger.draft`` gives what its owner can sign (``drafts.py``). Below all
 this is ``ledger.client``, which speaks in bytes.
@@ -30,7 +31,7 @@ from p2pledger.api.events import Events
 from p2pledger.api.market import Market
 from p2pledger.api.names import named_nodes
 from p2pledger.api.posted import PostedDraft, PostedDrafts
-from p2pledger.api.references import INSTRUCTION, instruction_meant, record_named
+from p2pledger.api.references import completed, identifier_named, record_named, with_accounts
 from p2pledger.api.signing import keys_for
 from p2pledger.api.staleness import preparing
 from p2pledger.api.zones import with_offsets
@@ -43,7 +44,7 @@ from p2pledger.primitives.notation.operations import operation_of
 from p2pledger.primitives.notation.values import Names, field_value
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.keys import Recovery
-from p2pledger.primitives.schema.fields import Account, Reference
+from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.text.display import html_table
 
 __all__ = ["Holdings", "Ledger", "all_decimals", "drafted", "named_accounts", "signed_by"]
@@ -199,9 +200,10 @@ class Ledger:
 
     @checked
     async def posted(self, draft: str | bytes) -> PostedDraft:
-        """The draft on the ledger that has this ``id``."""
+        """The draft on the ledger that has this ``id``, or a unique prefix of it."""
         drafts = PostedDrafts(self.client, (), await self._names_again(fresh=True))
-        return await self._answered(lambda: drafts.get(_draft_id(draft)))
+        identifier = await self._draft_id(draft)
+        return await self._answered(lambda: drafts.get(identifier))
 
     @checked
     async def sign_posted(self, draft: str | bytes, *, by: str, timeout_s: float = 60.0) -> PostedDraft:
@@ -210,22 +212,29 @@ class Ledger:
         Raises ``Refused`` if the ledger refuses its operations. The draft then stays open, without this signature.
         """
         drafts, account = await self._posted(by, timeout_s)
-        return await drafts.sign(_draft_id(draft), account)
+        return await drafts.sign(await self._draft_id(draft), account)
 
     @checked
     async def decline(self, draft: str | bytes, *, by: str, reason: str = "", timeout_s: float = 60.0) -> PostedDraft:
         """Ends the posted draft of this ``id`` for everybody. Raises ``Refused`` if it is executed or expired."""
         drafts, account = await self._posted(by, timeout_s)
-        return await drafts.decline(_draft_id(draft), account, reason)
+        return await drafts.decline(await self._draft_id(draft), account, reason)
+
+    async def _draft_id(self, draft: str | bytes) -> bytes:
+        return await self._answered(lambda: identifier_named(self.client, "draft", draft))
+
+    async def _account(self, who: str, names: Names) -> bytes:
+        names = await self._answered(lambda: with_accounts(self.client, names, who))
+        return bytes(field_value(Account("account"), who, names))
 
     async def _posted(self, who: str, timeout_s: float = 60.0) -> tuple[PostedDrafts, bytes]:
         names = await self._answered(lambda: self.names(fresh=True), timeout_s)
-        return PostedDrafts(self.client, self._keypairs, names, timeout_s), field_value(Account("account"), who, names)
+        return PostedDrafts(self.client, self._keypairs, names, timeout_s), await self._account(who, names)
 
     @checked
     async def recovery(self, who: str) -> Recovery:
         """The keys of an account, its guardians, and its latest recovery."""
-        account = field_value(Account("account"), who, await self._names_again(fresh=True))
+        account = await self._account(who, await self._names_again(fresh=True))
         return (await self._answered(lambda: self.client.recovery(account))).statement
 
     async def _made(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[Operation]:
@@ -248,8 +257,7 @@ class Ledger:
         return await self._operation(name, plain, await self.names(fresh=True))
 
     async def _operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
-        if isinstance(plain.get(INSTRUCTION), str):
-            plain = {**plain, INSTRUCTION: await instruction_meant(self.client, names, name, plain)}
+        plain, names = await completed(self.client, names, name, plain)
         return operation_of(name, plain, names, os.urandom(16))
 
     @checked
@@ -262,7 +270,7 @@ class Ledger:
 
         async def ask() -> Holdings:
             names = await self.names()
-            account = field_value(Account("account"), who, names)
+            account = await self._account(who, names)
             if at == "":
                 found = (await self.client.holdings(account)).lines
             else:
@@ -278,7 +286,7 @@ class Ledger:
     async def record_proof(self, name: str | bytes) -> bytes:
         """Return the file that proves a retired record. ``p2pledger.check_record`` verifies it and returns its rows.
 
-        ``name`` is the identifier of a record of any kind, or an instruction's reference. It needs an index.
+        ``name`` is the identifier of any record, a unique prefix, or an instruction's reference. It needs an index.
         """
 
         async def ask() -> bytes:
@@ -293,7 +301,12 @@ class Ledger:
         ``now`` with what comes next. ``until``: the last height, or ``now``; None goes on for ever. ``asset``
         (``CNY@ICBC``): movements of this one only. It needs a node with an index (``--index``).
         """
-        return Events(self.client, self._names_again, account, asset, after, until)
+
+        async def names(fresh: bool) -> Names:
+            known = await self._names_again(fresh)
+            return await self._answered(lambda: with_accounts(self.client, known, account))
+
+        return Events(self.client, names, account, asset, after, until)
 
     async def _names_again(self, fresh: bool) -> Names:
         return await self._answered(lambda: self.names(fresh=fresh))
@@ -316,10 +329,6 @@ class Ledger:
             self._names_since = self.client.times_restored
             self._names = await all_names(self.client)
         return self._names
-
-
-def _draft_id(given: str | bytes) -> bytes:
-    return bytes(field_value(Reference("draft"), given, Names()))
 
 
 def _legs(fields: Mapping[str, Written]) -> list[tuple[str, Mapping[str, Written]]]:

@@ -23,6 +23,7 @@ from p2pledger.primitives.responses.fails import FailRules, Penalties
 from p2pledger.primitives.responses.faults import ParkedTasks
 from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, Rulebook
 from p2pledger.primitives.responses.history import IndexAnswer
+from p2pledger.primitives.responses.identifiers import Identifiers
 from p2pledger.primitives.responses.keys import DraftLine, DraftList, Recovery
 from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, Losses, NettingMarket
 from p2pledger.primitives.responses.obligations import Obligations
@@ -531,6 +532,11 @@ class Questions(Failover):
     async def explain(self, who: Account, operation: int, asset: AssetName = b"", amount: int = 0) -> Viewed[Decision]:
         """Whether an account's party may do an operation (its code), and which rule says so."""
         return await self.view(Decision, "explain", who, operation, asset, amount)
+
+    @checked
+    async def identifiers(self, kind: str, digits: str) -> Viewed[Identifiers]:
+        """Return up to 10 records of a kind, such as ``repo``, whose identifiers begin with 4 or more digits."""
+        return await self.view(Identifiers, "identifiers", kind, digits)
 
     @checked
     async def directory(self, *, after: bytes = b"") -> Viewed[Directory]:

@@ -1,9 +1,14 @@
-"""Instructions by what people call them: a reference, or the first digits of the identifier."""
+"""Resolves a reference, or a unique prefix of an identifier, to the identifier.
+
+A prefix is completed by the view ``identifiers``, and by the index for records that have retired. Text that names
+several records is refused with the candidates. ``Names.say`` reports each record that an operation is to act on.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.primitives.errors import InvalidInput
@@ -11,17 +16,151 @@ from p2pledger.primitives.errors import InvalidInput
 if TYPE_CHECKING:  # The command line loads a client only when it needs one.
     from p2pledger.api.queries import Questions
     from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.responses.identifiers import IdentifierLine
     from p2pledger.primitives.responses.views import InstructionLine
+    from p2pledger.primitives.schema.forms import Field, Form
 
 __all__ = ["INSTRUCTION", "instruction_meant", "instruction_named"]
 
 INSTRUCTION: Final = "instruction"
 """The field by which operations name an instruction."""
+_RETIRING: Final = ("action", "contract", "crossing", "draft", "escrow", "order", "payment", "repo")
+"""The kinds of record, other than instructions, that ``record_named`` looks for."""
+_PREFIX: Final = re.compile("[0-9a-fA-F]{4,63}")
+_WHOLE: Final = re.compile("[0-9a-fA-F]{64}")
 _MOST_PAGES: Final = 10
 """Pages of instructions among which a mistyped reference is looked for."""
 _MOST_NAMED: Final = 5
-"""Instructions that an error names."""
+"""Candidates that an error names."""
 _MAY_HAVE_RETIRED: Final = ". It may have retired: ask a node with an index that reaches back to that day"
+
+
+def is_prefix(text: object) -> bool:
+    """Return whether a value is 4 to 63 hexadecimal digits."""
+    return isinstance(text, str) and _PREFIX.fullmatch(text) is not None
+
+
+async def identifier_named(client: Questions, kind: str, name: str | bytes) -> bytes:
+    """Return the identifier of a record of a kind, given in full or by a prefix. A proposal also has its number.
+
+    Raises InvalidInput ``unknown_KIND``, ``ambiguous`` or ``bad_field``.
+    """
+    from p2pledger.primitives.notation.values import Names, field_value
+    from p2pledger.primitives.schema.fields import Reference
+
+    if isinstance(name, str) and _needs_lookup(kind, name):
+        return (await line_named(client, kind, name)).id
+    return bytes(field_value(Reference(kind), name, Names()))
+
+
+def _needs_lookup(kind: str, text: str) -> bool:
+    return is_prefix(text) or (kind == "proposal" and re.fullmatch("[0-9]{1,3}", text) is not None)
+
+
+async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
+    """Return the one record, transaction or block whose identifier begins with these digits, or all of them."""
+    from p2pledger.api.connection import RequestFailed
+    from p2pledger.primitives.responses.identifiers import MIN_DIGITS, IdentifierLine
+
+    lines, has_index = await _matches(client, kind, text) if len(text) >= MIN_DIGITS else ([], True)
+    if kind == "proposal" and re.fullmatch("[0-9]{1,18}", text) and int(text):
+        try:
+            found = (await client.proposal(int(text))).statement.proposal
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_proposal" or not lines:
+                raise
+        else:
+            others = [line for line in lines if line.id != found.id]
+            lines = [IdentifierLine(found.id, kind, f"number {found.number}", found.number), *others]
+    if len(lines) > 1:
+        raise _ambiguous(text, f"{kind}s", [(line.id, line.detail) for line in lines])
+    if not lines:
+        hint = "" if has_index else "The nodes have no index. Only an index (--index) can search the past"
+        why = f"no identifier that you may read begins with {text}"
+        raise InvalidInput(f"there is no such {kind}", why=why, hint=hint, code=f"unknown_{kind}")
+    return lines[0]
+
+
+async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[IdentifierLine], bool]:
+    """Return the matches in the state and in the past, and whether the past could be searched."""
+    from p2pledger.api.retired import past_identifiers
+
+    lines = [] if kind == "block" else list((await client.identifiers(kind, digits)).statement.lines)
+    past = [] if lines and _WHOLE.fullmatch(digits) else await past_identifiers(client, kind, digits)
+    return lines + [line for line in past or () if all(line.id != each.id for each in lines)], past is not None
+
+
+def _ambiguous(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) -> InvalidInput:
+    """Each candidate is shown with enough digits to tell it from the others."""
+    length = next((n for n in (16, 32) if len({each.hex()[:n] for each, _ in candidates}) == len(candidates)), 64)
+    shown = [f"{each.hex()[:length]} {detail}".strip() for each, detail in candidates]
+    why = ", ".join(shown[:_MOST_NAMED]) + (", ..." if len(shown) > _MOST_NAMED else "")
+    return InvalidInput(f"{text} names several {kinds}", why=why, hint="Give more digits", code="ambiguous")
+
+
+async def with_accounts(client: Questions, names: Names, given: object) -> Names:
+    """Return ``names``, able to resolve the account prefixes that occur in a text, or in lists and tables of texts."""
+    from p2pledger.api.connection import RequestFailed
+
+    found = {}
+    for digits in set(_account_prefixes(given)):
+        try:
+            found[digits] = tuple(line.id for line in (await client.identifiers("account", digits)).statement.lines)
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_view":  # Nodes of earlier releases complete no accounts.
+                raise
+    return replace(names, prefixes={**names.prefixes, **found}) if found else names
+
+
+def _account_prefixes(given: object) -> Iterator[str]:
+    from p2pledger.primitives.responses.identifiers import MIN_ACCOUNT_DIGITS
+
+    if isinstance(given, str):
+        yield from re.findall(rf"\b[0-9a-f]{{{MIN_ACCOUNT_DIGITS},63}}\b", given.lower())
+    elif isinstance(given, Mapping | list | tuple):
+        for each in given.values() if isinstance(given, Mapping) else given:
+            yield from _account_prefixes(each)
+
+
+def record_kinds(form: Form) -> dict[str, str]:
+    """Return the kind of record that each identifier field of an operation names."""
+    from p2pledger.primitives.schema.fields import Reference
+
+    fields = [field.name for field in form if isinstance(field, Reference)]
+    return {name: {"against": fields[0], "lifts": "order"}.get(name, name) for name in fields}
+
+
+def _has_account(field: Field) -> bool:
+    from p2pledger.primitives.schema.forms import Account, ListOf, Record, Row
+
+    if isinstance(field, ListOf):
+        return _has_account(field.item)
+    return any(map(_has_account, field.form)) if isinstance(field, Record | Row) else isinstance(field, Account)
+
+
+async def completed(
+    client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
+) -> tuple[dict[str, Any], Names]:
+    """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
+    from p2pledger.primitives.notation.values import operation_kind
+    from p2pledger.primitives.schema.fields import PublicKey
+
+    form, given = operation_kind(operation).form, dict(fields)
+    names = await with_accounts(client, names, [given.get(field.name) for field in form if _has_account(field)])
+    for field, kind in record_kinds(form).items():
+        text = given.get(field)
+        if not isinstance(text, str) or not text or _WHOLE.fullmatch(text):
+            continue
+        if kind == INSTRUCTION:
+            given[field] = (await instruction_meant(client, names, operation, given)).hex()
+        elif _needs_lookup(kind, text):
+            given[field] = (await line_named(client, kind, text)).id.hex()
+        if given[field] != text and is_prefix(text):
+            names.say(f"{text} is {kind} {given[field]}")
+    for each in form:
+        if isinstance(each, PublicKey) and is_prefix(given.get(each.name)):
+            given[each.name] = names.node_key(given[each.name]).hex()
+    return given, names
 
 
 async def instruction_named(
@@ -32,16 +171,17 @@ async def instruction_named(
     by: bytes = b"",
     party: bytes = b"",
     rather: Callable[[InstructionLine], bool] = lambda line: True,
+    either_side: bool = False,
 ) -> bytes:
-    """The identifier of the instruction that somebody means: by its reference, or by the first digits of that itself.
+    """Return the identifier of the instruction with this reference or this prefix.
 
-    Only those that ``by`` made, and in which ``party`` takes part, where these are given. Of several with one reference
-    those are meant that one would ``rather`` have, and of these the one that is still open. InvalidInput where it is
-    none, or cannot be said.
+    ``by`` and ``party`` restrict a reference to one sender and one participant. Among instructions that share a
+    reference, those that satisfy ``rather`` are preferred, and then the open ones; ``names.say`` reports that choice.
+    With ``either_side``, a matched pair counts as one trade. Raises InvalidInput unless exactly one remains.
     """
     from p2pledger.api.retired import retired_instructions
 
-    if re.fullmatch(r"[0-9a-fA-F]{64}", text):
+    if _WHOLE.fullmatch(text):
         return bytes.fromhex(text)
     lines = []
     if 0 < len(text.encode()) <= 35:
@@ -51,17 +191,22 @@ async def instruction_named(
             lines += [each.line for each in page.lines]
             if not (after := page.next):
                 break
-    if re.fullmatch(r"[0-9a-fA-F]{4,63}", text):
-        least = int(text.ljust(64, "0"), 16)
-        behind = (least - 1).to_bytes(32, "big") if least else b""
-        begin = (await client.instructions(after=behind, limit=2)).statement.lines
-        lines += [line for line in begin if line.id.hex().startswith(text.lower()) and line not in lines]
     retired = [] if lines or len(text.encode()) > 63 else await retired_instructions(client, text, party, by)
-    lines += retired or ()
-    for is_meant in (rather, _is_open):
-        lines = list(filter(is_meant, lines)) or lines
+    if is_prefix(text):
+        lines += [line for line in await _instructions_beginning(client, text) if line not in lines]
+    live = {line.id for line in lines}
+    lines += [line for line in retired or () if line.id not in live]
+    count = len(lines)
+    if any(line.reference == text for line in lines):
+        for is_meant in (rather, _is_open):
+            lines = list(filter(is_meant, lines)) or lines
+        if either_side and len(lines) == 2 and (await client.instruction(lines[0].id)).statement.pair == lines[1].id:
+            lines = lines[:1]
+    senders = [(line.id, f"by {names.name_of(line.by) or line.by.hex()[:16]}") for line in lines]
     if len(lines) == 1:
-        return await _retired_id(client, lines[0]) if retired else lines[0].id
+        if count > 1:
+            names.say(f"{text} names {count} instructions; this is {lines[0].id.hex()[:16]} {senders[0][1]}")
+        return await _retired_id(client, lines[0]) if lines[0] in (retired or ()) else lines[0].id
     if not lines:
         near = await _nearest(client, text, party, by)
         raise InvalidInput(
@@ -71,13 +216,26 @@ async def instruction_named(
             hint=f"{near} 'p2pledger instruction list' shows references and identifiers".lstrip(),
             code="unknown_instruction",
         )
-    found = [f"{line.id.hex()[:16]} by {names.name_of(line.by) or line.by.hex()[:16]}" for line in lines]
     raise InvalidInput(
         f"{text} names {len(lines)} instructions",
-        why=", ".join(found[:_MOST_NAMED]) + (", ..." if len(found) > _MOST_NAMED else ""),
+        why=_ambiguous(text, "instructions", senders).why,
         hint="Give the first digits of one identifier. 'instruction show' and 'simulate' also take the sender, as --by",
         code="unknown_instruction",
     )
+
+
+async def _instructions_beginning(client: Questions, digits: str) -> list[InstructionLine]:
+    from p2pledger.api.connection import RequestFailed
+
+    try:
+        found = (await client.identifiers(INSTRUCTION, digits)).statement.lines
+    except RequestFailed as refusal:
+        if refusal.code != "unknown_view":
+            raise
+        least = int(digits.ljust(64, "0"), 16)  # A node of an earlier release lists them from a cursor.
+        page = await client.instructions(after=(least - 1).to_bytes(32, "big") if least else b"", limit=2)
+        return [line for line in page.statement.lines if line.id.hex().startswith(digits.lower())]
+    return [(await client.instruction(line.id)).statement.line for line in found]
 
 
 async def _retired_id(client: Questions, line: InstructionLine) -> bytes:
@@ -101,7 +259,7 @@ async def _retired_id(client: Questions, line: InstructionLine) -> bytes:
 
 
 async def _nearest(client: Questions, text: str, party: bytes, by: bytes) -> str:
-    """Which reference was meant, as a question; empty where none is near."""
+    """Suggest the nearest reference; empty if none is near."""
     from p2pledger.primitives.notation.descriptions import meant
 
     known, after = set[str](), b""
@@ -118,8 +276,10 @@ def _is_open(line: InstructionLine) -> bool:
 
 
 async def instruction_meant(client: Questions, names: Names, operation: str, fields: Mapping[str, Any]) -> bytes:
-    """The instruction that an operation names, among those of the account that acts. By one reference he calls his own
-    instruction; but he affirms that of another."""
+    """Return the instruction that an operation names, among those of the acting account.
+
+    If both sides use one reference, it names the account's own instruction, except that it affirms the other's.
+    """
     from p2pledger.primitives.notation.values import field_value
     from p2pledger.primitives.schema.fields import Account
 
@@ -132,23 +292,23 @@ async def instruction_meant(client: Questions, names: Names, operation: str, fie
 
 
 async def record_named(client: Questions, names: Names, name: str | bytes, *, by: bytes = b"") -> bytes:
-    """Return the identifier of a record: as given, or that of an instruction. Either side stands for a matched pair."""
-    from p2pledger.api.retired import retired_instructions
+    """Return the identifier of a retired record of any kind. Either side stands for a matched pair of instructions."""
+    from p2pledger.api.retired import past_identifiers, retired_instructions
 
     if isinstance(name, bytes):
         return name
     if re.fullmatch(r"([0-9a-fA-F]{2}){32,80}", name):
         return bytes.fromhex(name)
-    lines = await retired_instructions(client, name, b"", by) if len(name.encode()) <= 63 else None
-    if (
-        lines
-        and len(lines) <= 2
-        and lines[-1].id in (lines[0].id, (await client.instruction(lines[0].id)).statement.pair)
-    ):
-        return await _retired_id(client, lines[0])
-    try:
-        return await instruction_named(client, names, name, by=by)
-    except InvalidInput as error:
-        if re.fullmatch(r"[0-9a-fA-F]{4,63}", name):
-            error.hint = f"{error.hint}. Any other record needs all digits of its identifier"
-        raise
+    lines = (await retired_instructions(client, name, b"", by) if len(name.encode()) <= 63 else None) or []
+    if len(lines) == 2 and lines[1].id in (lines[0].id, (await client.instruction(lines[0].id)).statement.pair):
+        lines = lines[:1]
+    kinds = _RETIRING if is_prefix(name) and not by else ()
+    others = [line for kind in kinds for line in await past_identifiers(client, kind, name) or ()]
+    if others and len(others) + len(lines) > 1:
+        described = [(line.id, f"{line.kind} {line.detail}") for line in others]
+        raise _ambiguous(name, "records", [*((line.id, INSTRUCTION) for line in lines), *described])
+    if others:
+        return others[0].id
+    return (
+        await _retired_id(client, lines[0]) if len(lines) == 1 else await instruction_named(client, names, name, by=by)
+    )

@@ -21,6 +21,7 @@ from p2pledger.primitives.responses.history import (
     encode_record_proof,
     turns_needed,
 )
+from p2pledger.primitives.responses.identifiers import IdentifierLine, Identifiers
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, Settled
 
 _T = TypeVar("_T")
@@ -123,6 +124,20 @@ async def retired_instructions(client: Questions, text: str, party: bytes, by: b
             return None if not lines and (await past.moment(0)).height else lines
     except RequestFailed as error:
         if error.code not in (*NO_ANSWER, "pruned"):
+            raise
+        return None
+
+
+async def past_identifiers(client: Questions, kind: str, digits: str) -> list[IdentifierLine] | None:
+    """Return the retired records, the transactions or the blocks with these first digits; None if no index answers."""
+    height = (await retirement_of(client)).height
+    if not height and kind not in ("transaction", "block"):
+        return []
+    try:
+        async with nullcontext(client) if isinstance(client, Earlier) else history_of(client, height) as past:
+            return list((await past.view(Identifiers, "past_identifiers", kind, digits)).statement.lines)
+    except RequestFailed as error:
+        if error.code not in (*NO_ANSWER, "pruned", "unknown_view"):
             raise
         return None
 

@@ -11,7 +11,8 @@ import os
 import re
 import signal
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextvars import ContextVar
 from functools import wraps
 from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, TextIO, TypeVar
 from unicodedata import combining, east_asian_width
@@ -41,6 +42,7 @@ __all__ = [
 Parameters = ParamSpec("Parameters")
 Result = TypeVar("Result")
 Line = TypeVar("Line")
+_arguments: ContextVar[Mapping[str, Any] | None] = ContextVar("arguments", default=None)
 
 
 class ExitCode:
@@ -78,7 +80,7 @@ _NEXT = {
     "fee_too_low": "Allow more with --max-fee",
     "unauthorised": "Leave --sign away, so that whoever has to sign does, or name all of them",
     "insufficient_free": "'p2pledger account positions' shows what is free, and what the rest is needed for",
-    "unknown_account": "Names are those of the genesis and of registered parties; others are 64 hexadecimal digits",
+    "unknown_account": "Give the name of a party, or 12 to 64 hexadecimal digits of an account",
     "not_permitted": "'p2pledger party permissions explain' shows every rule that was weighed",
     "not_matched": "'p2pledger instruction show' tells who has not affirmed; 'p2pledger instruction affirm' does it",
     "on_hold": "'p2pledger instruction show' tells who holds it; 'p2pledger instruction hold' lets it go on",
@@ -201,11 +203,17 @@ def listing(lines: Iterable[Line], *columns: tuple[str, Callable[[Line], object]
     return table(titles, rows, right=[title[1:] for title, _ in columns if title.startswith(">")])
 
 
+def arguments() -> Mapping[str, Any]:
+    """Return the arguments of the running command."""
+    return _arguments.get() or {}
+
+
 def command(function: Callable[Parameters, Result]) -> Callable[Parameters, Result]:
     """Wraps a command: errors become words and an exit code, and nobody sees a traceback without asking for it."""
 
     @wraps(function)
     def run(*args: Parameters.args, **kwargs: Parameters.kwargs) -> Result:
+        token = _arguments.set(kwargs)
         with marking(kwargs):
             try:
                 for name, value in kwargs.items():
@@ -214,6 +222,8 @@ def command(function: Callable[Parameters, Result]) -> Callable[Parameters, Resu
                 return function(*args, **kwargs)
             except BaseException as error:
                 _leave(error, as_json=bool(kwargs.get("as_json")))
+            finally:
+                _arguments.reset(token)
 
     return run
 

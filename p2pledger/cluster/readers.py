@@ -48,6 +48,6 @@ async def _truster(client: Client, keepers: Sequence[bytes]) -> bytes:
     raise InvalidInput(
         "this keeper is not yet authorised to vote for closing the network",
         why=f"only these roles can authorise it: {', '.join(sorted(roles))}",
-        hint=f"One of them runs: p2pledger market trust-issuer --by ITSELF --topic {READERS} --issuer KEEPER --on on",
+        hint=f"One of them runs: p2pledger party claim trust --by ITSELF --topic {READERS} --issuer KEEPER --on on",
         code="not_trusted",
     )

@@ -9,7 +9,7 @@ A mark is 8 bytes and a number. The index stores it with the height (``storage/i
                                   IN_TABLE + table    a row of this table changed that names it
     ``reference_mark``            3 bytes of the id   an instruction with this reference entered or retired
     ``record_mark``               0                   the record retired
-    of a repo's id                IN_TABLE + table    the repo retired
+    of another record's id        IN_TABLE + table    the record retired
 
 Different keys may share 8 bytes, so a reader checks each find against the rows.
 """
@@ -26,10 +26,10 @@ from p2pledger import core
 from p2pledger.ledger import proofs
 from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.ledger.market.conditions.retired import RetiredIds
-from p2pledger.ledger.market.features.repo.rows import RepoRow
 from p2pledger.ledger.market.features.retention.feature import RETENTION
 from p2pledger.ledger.market.features.retention.rows import RetiredRoot
 from p2pledger.ledger.market.holdings.packed import Page
+from p2pledger.ledger.market.overview.identifiers import KINDS
 from p2pledger.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, PartRow, Table
 from p2pledger.ledger.transition import Outcome
 from p2pledger.primitives.chain.transactions import SignedTransaction
@@ -64,6 +64,8 @@ _RECORDS: Final = tuple(
     bytes([each.row.table]) + (each.row.prefix() if issubclass(each.row, PartRow) else b"") for each in RETENTIONS
 )
 """How the leaves of records begin. Other retired rows are their dependants."""
+_PREFIXES: Final = {kind.row.table: kind.prefix for name, kind in KINDS.items() if name != "instruction"}
+"""By table, the bytes before the identifier in the keys of the records that can be named by their first digits."""
 _UNSEARCHED: Final = frozenset({*BOOKKEEPING, *OF_INSTRUCTIONS, Table.HOLDINGS, Table.ENCUMBRANCES, Table.NATIVE})
 """Tables that name no instruction, or whose keys follow from an instruction's legs."""
 _DEPENDANTS: Final = frozenset({Table.LEGS, Table.AFFIRMATIONS})
@@ -106,8 +108,8 @@ def record_marks(retired: Iterable[Place]) -> Iterator[Mark]:
     for table, key in retired:
         if table not in _DEPENDANTS and not is_bookkeeping(table, key):
             yield record_mark(name_of(key)), 0
-            if table == Table.REPOS and key[0] == RepoRow.kind:
-                yield key[1:9], IN_TABLE + table
+            if (prefix := _PREFIXES.get(table)) is not None and key.startswith(prefix):
+                yield key[len(prefix) :][:8], IN_TABLE + table
 
 
 def encode_retirement(version: core.Version, places: Sequence[Place]) -> bytes:

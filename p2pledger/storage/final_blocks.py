@@ -63,6 +63,11 @@ class Finals:
         row = self._chain.row(FINALS.select + "WHERE block = ?", (block,))
         return None if row is None else FINALS.open(row)[0]
 
+    def between(self, first: bytes, last: bytes, *, limit: int) -> list[tuple[int, bytes]]:
+        """Return (height, identifier) of the final blocks whose identifiers lie in a closed range."""
+        rows = self._chain.rows(FINALS.select + "WHERE block BETWEEN ? AND ? LIMIT ?", (first, last, limit))
+        return [(height, block) for height, block, _ in map(FINALS.open, rows)]
+
     def certificate(self, kind: int, block: bytes) -> bytes | None:
         """The certificate of this kind (``VoteKind``) for a block; None where none is stored."""
         row = self._chain.row(CERTIFICATES.select + "WHERE block = ? AND kind = ? LIMIT 1", (block, int(kind)))

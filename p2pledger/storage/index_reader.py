@@ -334,6 +334,19 @@ class IndexReader:
                 found.append(max([line for line in lines if line], key=_weight, default=None))
             return found
 
+    def transactions_beginning(self, start: bytes) -> list[tuple[bytes, int]]:
+        """Return (identifier, height) of the transactions whose identifiers begin with 2 or more bytes."""
+        found: dict[bytes, int] = {}
+        with self._reading:
+            [(listed,)] = self._rows("SELECT coalesce(max(height), 0) FROM runs")
+            blocks = self._rows("SELECT height, ids FROM blocks WHERE height > ?", listed)
+            for _, height, index in self.marks(start[:8]):
+                sql = "SELECT height, substr(ids, ?, 32) FROM blocks WHERE height = ?"
+                blocks += self._rows(sql, 32 * index + 1, height)
+        for height, ids in blocks:
+            found |= {ids[at : at + 32]: height for at in range(0, len(ids or b""), 32) if ids.startswith(start, at)}
+        return sorted(found.items())
+
     def _places(self, ids: set[bytes]) -> dict[bytes, set[tuple[int, int]]]:
         """(height, index) of all that may be these transactions."""
         # First of all: what becomes a run meanwhile is found twice, and not missed.

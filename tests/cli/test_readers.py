@@ -26,7 +26,7 @@ def test_a_network_is_closed_read_by_whom_it_concerns_and_opened_again(
         key.with_suffix(".away").rename(key)
     alone = p2pledger("readers", "close", "ICBC", *place)
     assert alone.code == 2
-    assert "market trust-issuer" in alone.talk
+    assert "party claim trust" in alone.talk
     one = p2pledger("readers", "close", "CSDC", "--json", *place)
     assert one.code == 0, one.talk
     assert "open: everybody reads everything (1 of 3" in one.talk

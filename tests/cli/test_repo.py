@@ -20,7 +20,7 @@ def test_a_repo_is_entered_shown_and_cancelled(p2pledger: Command, place: Place)
     identifier = p2pledger("market", *enter.split(), "--json", *place).values["object"]
     assert identifier in p2pledger("repo", "list", "broker-6", *place).data
     assert "repurchase price  980.98 CNY@ICBC" in p2pledger("repo", "show", identifier, *place).data
-    assert p2pledger("market", "end-repo", "--repo", identifier, *place).code == 0
+    assert p2pledger("market", "end-repo", "--repo", identifier[:8], *place).code == 0
     assert p2pledger("repo", "show", identifier, "--json", *place).values["lines"][0]["status"] == "cancelled"
     assert identifier in p2pledger("repo", "show", identifier[:7], *place).data
     for unknown in ("0" * 64, "0" * 12):

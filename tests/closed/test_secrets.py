@@ -18,6 +18,7 @@ import pytest
 
 from p2pledger.data.source import Selection, Source
 from p2pledger.data.tables import TABLES
+from p2pledger.ledger.market.overview.identifiers import KINDS
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import asset_text
@@ -64,6 +65,8 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         **dict.fromkeys(("cycle", "number", "operation", "first"), ("1",)),
         "asset": [asset_text(BOND), asset_text(CASH)],
         "reference": [VARIANTS[0].reference],
+        "kind": list(KINDS),
+        "digits": [*every, HIDDEN.hex()[:4], HIDDEN.hex()[:15]],
         "settlement": ["settled"],
         "text": [*every, *accounts, VARIANTS[0].reference, "MARKED", "alice"],
     }

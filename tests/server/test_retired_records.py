@@ -13,6 +13,7 @@ from p2pledger import check_record
 from p2pledger.api import retired
 from p2pledger.api.client import RequestFailed
 from p2pledger.api.index import Earlier
+from p2pledger.api.retired import past_identifiers
 from p2pledger.cluster.consortium import Consortium, MemberPlan
 from p2pledger.iso20022.example import example
 from p2pledger.ledger.market.reading.access import NoView
@@ -118,7 +119,33 @@ def test_proof_record_names_parties_and_units(market: Retired) -> None:
         True,
         True,
     )
-    assert "needs all digits" in market.run("proof", "record", market.escrow.hex()[:8], "--as", "broker-3").talk
+
+
+def test_a_prefix_finds_a_retired_record_for_its_sides_only(market: Retired) -> None:
+    digits = market.escrow.hex()[:7]
+    proved = market.run("proof", "record", digits, "--as", "broker-3")
+    assert proved == market.run("proof", "record", market.escrow.hex(), "--as", "broker-3")
+    assert proved.code == 0
+    assert "there is no" in market.run("proof", "record", digits, "--as", "broker-5").talk
+    ledger = market.cluster.ledger("broker-3")
+    made = ledger.portal.call(lambda: ledger.inner.operation("return_escrow", escrow=digits, by="broker-3"))
+    assert made.escrow == market.escrow
+    assert market.run("instruction", "show", "T-1", "--as", "broker-1").code == 0
+
+
+def test_the_index_completes_blocks_and_transactions(market: Retired) -> None:
+    height = market.before.moments[-1].height
+    block = market.run("network", "block", "show", height, "--as", "CSRC", "--json").values
+    assert market.run("network", "block", "show", block["id"][:13], "--as", "CSRC", "--json").values == block
+    sent = block["operations"][0]["transaction"]
+
+    def found(digits: str, member: str) -> list[str]:
+        ledger = market.cluster.ledger(member)
+        return [
+            line.id.hex() for line in ledger.portal.call(past_identifiers, ledger.inner.client, "transaction", digits)
+        ]
+
+    assert (found(sent[:7], "CSRC"), found(sent[:15], "broker-5"), found(sent[:16], "broker-5")) == ([sent], [], [sent])
 
 
 def test_what_never_entered_is_unknown(market: Retired) -> None:

@@ -14,7 +14,7 @@ from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_dra
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import SimulateOption, TimeoutOption, finish, refuse_simulated_draft
-from p2pledger.cli.shared.views import emit_statement, plain_of, read_view
+from p2pledger.cli.shared.views import emit_statement, number_named, plain_of, read_view
 
 if TYPE_CHECKING:
     from p2pledger.api.client import Client
@@ -36,7 +36,7 @@ _POLL_S: Final = 0.25
 _File = Annotated[
     Path | None, typer.Argument(metavar="[FILE]", help="The changes, in TOML (docs/operating/governance.md).")
 ]
-_Number = Annotated[int, typer.Argument(metavar="NUMBER", min=1, max=2**63 - 1, help="The number of the proposal.")]
+_Number = Annotated[str, typer.Argument(metavar="NUMBER", help="The proposal's number, or a prefix of its identifier.")]
 _By = Annotated[str, typer.Option("--by", metavar="MEMBER", help="Who signs.")]
 _Set = Annotated[
     list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="A parameter to change, instead of a file.")
@@ -95,7 +95,7 @@ def make(
 @app.command()
 @command
 def vote(
-    number: _Number,
+    proposal: _Number,
     choice: Annotated[
         str, typer.Argument(metavar="VOTE", help="yes, no, abstain, or options with commas between them, best first.")
     ],
@@ -118,6 +118,8 @@ def vote(
     from p2pledger.api.proposals import ranking_of
     from p2pledger.primitives.market.governance import CastVote
 
+    number = number_named(directory, node, "proposal", proposal)
+
     async def operation(client: Client, account: bytes, names: Names) -> CastVote:
         told = (await client.proposal(number)).statement
         ranking = ranking_of(choice, told.options)
@@ -131,7 +133,7 @@ def vote(
 @app.command()
 @command
 def withdraw(
-    number: _Number,
+    proposal: _Number,
     by: _By,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -145,6 +147,8 @@ def withdraw(
     Example: p2pledger network proposal withdraw 1 --by CCDC
     """
     from p2pledger.primitives.market.governance import WithdrawProposal
+
+    number = number_named(directory, node, "proposal", proposal)
 
     async def operation(client: Client, account: bytes, names: Names) -> WithdrawProposal:
         return WithdrawProposal(account, (await client.proposal(number)).statement.proposal.id)
@@ -184,7 +188,7 @@ def decree(
 @app.command()
 @command
 def show(
-    number: _Number,
+    proposal: _Number,
     wait: Annotated[
         bool, typer.Option("--wait", help="Wait until it is in force; exit code 1 if it ends otherwise.")
     ] = False,
@@ -200,6 +204,8 @@ def show(
     """
     from p2pledger.api.proposals import change_plain
     from p2pledger.cli.governance.proposal_text import proposal_text
+
+    number = number_named(directory, node, "proposal", proposal)
 
     async def ask(client: Questions, names: Names) -> Viewed[ProposalStatement]:
         return await (_ended(client, number, timeout) if wait else client.proposal(number))

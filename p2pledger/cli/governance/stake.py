@@ -13,6 +13,7 @@ import typer
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, say, table
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
+from p2pledger.cli.shared.views import line_of
 from p2pledger.cli.usage import native_money
 
 if TYPE_CHECKING:
@@ -327,7 +328,9 @@ def _unstake(
     from p2pledger.primitives.errors import InvalidInput
 
     remote = Remote(directory)
+    if re.fullmatch(r"[0-9a-fA-F]{4,63}", stake):
+        stake = line_of(directory, node, "stake", stake).id.hex()
     if not re.fullmatch(r"[0-9a-fA-F]{64}", stake):
-        raise InvalidInput(f"{stake!r} is not the id of a stake", why="it has 64 hexadecimal digits", code="bad_id")
+        raise InvalidInput(f"{stake!r} is not the id of a stake", why="give 4 to 64 hexadecimal digits", code="bad_id")
     operation = Unstake(remote.consortium.account(member), bytes.fromhex(stake))
     send(remote, [member], [], lambda decimals: [operation], node, simulate, timeout_s, max_fee, as_json)

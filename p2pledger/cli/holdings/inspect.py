@@ -8,7 +8,7 @@ import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, say, table
-from p2pledger.cli.shared.views import AtOption, LookOption, asked_at, time_of, who_text
+from p2pledger.cli.shared.views import AtOption, LookOption, asked_at, number_named, time_of, who_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -111,7 +111,9 @@ async def _native_money(client: Client, account: bytes) -> dict[str, int]:
 @block_app.command()
 @command
 def show(
-    height: Annotated[int, typer.Argument(min=0, max=2**63 - 1, help="The block's height.")],
+    block: Annotated[
+        str, typer.Argument(metavar="HEIGHT", help="The block's height; with an index also a prefix of its identifier.")
+    ],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -132,6 +134,7 @@ def show(
     from p2pledger.primitives.reasons import Reason
     from p2pledger.primitives.text.amounts import amount_text
 
+    height = number_named(directory, node, "block", block, reader)
     remote = Remote(directory)
     consortium = remote.consortium
 
@@ -200,7 +203,7 @@ def show(
     if rows:
         print()
         titles = ("transaction", "what", "from", "to", "asset", "amount", "outcome")
-        cells = [[row["transaction"][:12], *(row[title] for title in titles[1:])] for row in rows]
+        cells = [[row["transaction"][:16], *(row[title] for title in titles[1:])] for row in rows]
         print(table(titles, cells, right=("amount",)))
     if moved:
         columns = ("from", "to", "asset", "amount")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from p2pledger.cli.output import say
+from p2pledger.cli.output import arguments, say
 
 if TYPE_CHECKING:
     from p2pledger.api.client import Client
@@ -25,6 +25,7 @@ async def known_names(
 ) -> Names:
     """Return the resolver for all parties, nodes and assets."""
     from p2pledger.api.ledger import all_names
+    from p2pledger.api.references import with_accounts
     from p2pledger.primitives.notation.operations import Names, assets_named
 
     names = remote.with_own_node(await all_names(client))
@@ -32,7 +33,7 @@ async def known_names(
     if operation and texts is not None:
         # An asset that does not exist has no decimals: its amounts are smallest units, and the ledger will refuse it.
         decimals = {**dict.fromkeys(assets_named(operation, texts), 0), **decimals}
-    return Names(accounts, decimals, say, nodes=names.nodes)
+    return await with_accounts(client, Names(accounts, decimals, say, nodes=names.nodes), arguments())
 
 
 def account_named_by(names: Names, who: str) -> bytes:

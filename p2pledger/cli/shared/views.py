@@ -6,6 +6,7 @@ state.
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from p2pledger.api.client import Client
     from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.identifiers import IdentifierLine
 
 __all__ = [
     "AtOption",
@@ -142,6 +144,40 @@ def read_view(
                 return answer, names
 
     return trio.run(run)
+
+
+def line_of(directory: Path, node: str, kind: str, text: str, reader: str = "") -> IdentifierLine:
+    """Return the record, transaction or block of a kind that a prefix names, in a session of its own."""
+    import trio
+
+    from p2pledger.api.references import line_named
+    from p2pledger.cluster.remote import Remote
+
+    async def run() -> IdentifierLine:
+        async with Remote(directory).connect(reader, node) as client:
+            return await line_named(client, kind, text)
+
+    line = trio.run(run)
+    if line.id.hex() != text.lower():
+        say(f"{text} is {kind} {line.id.hex()}")
+    return line
+
+
+def number_named(directory: Path, node: str, kind: str, text: str | int, reader: str = "") -> int:
+    """Return the height of a block or the number of a proposal, given as such or by a prefix of its identifier.
+
+    Up to 11 decimal digits are a number; tables print longer prefixes.
+    """
+    from p2pledger.primitives.errors import InvalidInput
+
+    text, least = str(text).strip(), int(kind == "proposal")
+    if re.fullmatch("[0-9]{1,11}", text):
+        if int(text) >= least:
+            return int(text)
+    elif re.fullmatch("[0-9a-fA-F]{4,64}", text):
+        return line_of(directory, node, kind, text, reader).number
+    hint = f"Give a number from {least} on, or the first digits of its identifier"
+    raise InvalidInput(f"{text!r} names no {kind}", hint=hint, code="usage")
 
 
 def reference_of(field: str, text: str) -> bytes:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pledger.api.references import identifier_named
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, listing, say, table
 from p2pledger.cli.shared.draft_output import DraftOption
@@ -19,7 +20,6 @@ from p2pledger.cli.shared.views import (
     WhoArgument,
     emit_statement,
     read_view,
-    reference_of,
     who_text,
 )
 from p2pledger.cli.trading.contract_files import (
@@ -177,7 +177,7 @@ def listed(
 
 @command
 def status(
-    identifier: Annotated[str, typer.Argument(metavar="ID", help="The identifier of the contract.")],
+    identifier: Annotated[str, typer.Argument(metavar="ID", help="The contract's identifier, or a unique prefix.")],
     assume: AssumeOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -198,7 +198,7 @@ def status(
 
     async def ask(client: Questions, names: Names) -> Viewed[Contracts]:
         calendars.update(await ledger_calendars(client))
-        return await client.contract(reference_of("contract", identifier))
+        return await client.contract(await identifier_named(client, "contract", identifier))
 
     answer, names = read_view(directory, node, ask, reader, at=at)
     if as_json:

@@ -89,14 +89,15 @@ def instruction_show(
     """Show an instruction: where it stands and why, its moments, who has agreed, its legs.
 
     \b
-    Example: p2pledger instruction show T-1 --by broker-1
+    Example: p2pledger instruction show T-1
     """
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Questions, names: Names) -> Viewed[InstructionReasons]:
         maker = account_named_by(names, by) if by else b""
-        return await client.instruction_reasons(await instruction_named(client, names, identifier, by=maker))
+        wanted = await instruction_named(client, names, identifier, by=maker, either_side=True)
+        return await client.instruction_reasons(wanted)
 
     answer, names = read_view(directory, node, ask, reader, at=at)
     reasons = answer.statement
@@ -177,7 +178,7 @@ def instruction_simulate(
 
     async def ask(client: Questions, names: Names) -> Viewed[Forecast]:
         maker = account_named_by(names, by) if by else b""
-        wanted = await instruction_named(client, names, identifier, by=maker)
+        wanted = await instruction_named(client, names, identifier, by=maker, either_side=True)
         said = await client.forecast(wanted)
         if said.statement.code == Reason.INSUFFICIENT_FREE:
             short.extend((await client.instruction_reasons(wanted)).statement.short)

@@ -17,7 +17,7 @@ import typer
 from typer.core import TyperGroup
 
 from p2pledger._moved import moved_names
-from p2pledger.api.references import INSTRUCTION, instruction_meant
+from p2pledger.api.references import INSTRUCTION, completed, record_kinds
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
@@ -107,7 +107,10 @@ def operation_command(operation: str) -> Any:
         parameters.append(named)
     for item in kind.form:
         may_lack = may_be_left_out(kind, item) or (has_zone and item.name == "utc_offset")
-        takes = "an instruction's reference, or its identifier" if item.name == INSTRUCTION else expected(item)
+        takes = expected(item)
+        if record := record_kinds(kind.form).get(item.name):
+            also = {INSTRUCTION: "reference, its ", "proposal": "number, its "}.get(record, "")
+            takes = f"the {record}'s {also}identifier or a unique prefix of it"
         option = typer.Option(f"--{item.name.replace('_', '-')}", help=f"{takes[0].upper()}{takes[1:]}.")
         parameters.append(
             inspect.Parameter(
@@ -170,10 +173,7 @@ def send_operation(
     asker = remote.if_here(sign[0]) if sign else ""
 
     async def asked_for(client: Client) -> tuple[Operation, Names]:
-        names = await known_names(client, remote, name, texts)
-        given = {**texts}
-        if INSTRUCTION in given:
-            given[INSTRUCTION] = (await instruction_meant(client, names, name, given)).hex()
+        given, names = await completed(client, await known_names(client, remote, name, texts), name, texts)
         return operation_of(name, given, names, os.urandom(16)), names
 
     if draft is not None:

@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
+from p2pledger.api.references import identifier_named, is_prefix
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, listing, say
 from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheets, tell_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import TimeoutOption
-from p2pledger.cli.shared.views import WhoArgument, plain_of, reference_of, time_text, who_text
+from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
 
 if TYPE_CHECKING:
     from p2pledger.api.drafts import Draft
@@ -107,25 +108,35 @@ def decline(
     \b
     Example: p2pledger draft decline ID broker-2 --reason "wrong price"
     """
-    named = reference_of("draft", identifier)
 
     async def run(drafts: PostedDrafts) -> PostedDraft:
+        named = await _draft_named(drafts, identifier)
         return await drafts.decline(named, account_named_by(drafts.names, who), reason)
 
     _tell(_session(run, directory, node, who, key, timeout), as_json)
 
 
-def identifier_in(file: Path) -> bytes:
-    """The posted draft that an argument names; empty where it names a file."""
-    return bytes.fromhex(str(file)) if re.fullmatch("[0-9a-fA-F]{64}", str(file)) and not file.exists() else b""
+def identifier_in(file: Path) -> str:
+    """Return the digits of the posted draft that an argument names; empty if it names a file."""
+    return str(file) if re.fullmatch("[0-9a-fA-F]{4,64}", str(file)) and not file.exists() else ""
 
 
-def show_posted(identifier: bytes, directory: Path, node: str, as_json: bool) -> None:
-    _tell(_session(lambda drafts: drafts.get(identifier), directory, node), as_json)
+async def _draft_named(drafts: PostedDrafts, text: str) -> bytes:
+    identifier = await identifier_named(drafts.client, "draft", text)
+    if is_prefix(text):
+        say(f"{text} is draft {identifier.hex()}")
+    return identifier
+
+
+def show_posted(identifier: str, directory: Path, node: str, as_json: bool) -> None:
+    async def run(drafts: PostedDrafts) -> PostedDraft:
+        return await drafts.get(await _draft_named(drafts, identifier))
+
+    _tell(_session(run, directory, node), as_json)
 
 
 def sign_posted(
-    identifier: bytes,
+    identifier: str,
     who: Sequence[str],
     key: Sequence[Path] | None,
     directory: Path,
@@ -138,15 +149,17 @@ def sign_posted(
     from p2pledger.primitives.errors import InvalidInput
 
     if not who or (path and len(who) > 1):
-        hint = f"Name one account: p2pledger draft sign {identifier.hex()} WHO"
+        hint = f"Name one account: p2pledger draft sign {identifier} WHO"
         raise InvalidInput("it is not clear who signs", hint=hint, code="usage")
 
     async def run(drafts: PostedDrafts) -> PostedDraft:
         accounts = [account_named_by(drafts.names, one) for one in who]
-        return [await drafts.sign(identifier, account) for account in accounts][-1]
+        named = await _draft_named(drafts, identifier)
+        return [await drafts.sign(named, account) for account in accounts][-1]
 
     async def leave(drafts: PostedDrafts) -> Draft:
-        return await drafts.signature_draft(identifier, account_named_by(drafts.names, who[0]))
+        named = await _draft_named(drafts, identifier)
+        return await drafts.signature_draft(named, account_named_by(drafts.names, who[0]))
 
     if path is None:
         _tell(_session(run, directory, node, who[0], key, timeout_s), as_json)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from operator import itemgetter
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pledger.api.references import identifier_named
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, say, table
 from p2pledger.cli.shared.names import account_named_by
@@ -18,7 +18,6 @@ from p2pledger.cli.shared.views import (
     WhoArgument,
     emit_statement,
     read_view,
-    reference_of,
     who_text,
 )
 
@@ -89,15 +88,7 @@ def show(
     """
 
     async def ask(client: Questions, names: Names) -> Viewed[Repos]:
-        from p2pledger.primitives.errors import InvalidInput
-        from p2pledger.primitives.responses.repos import Repos
-
-        if not re.fullmatch("[0-9a-fA-F]{4,63}", identifier):
-            return await client.repo(reference_of("repo", identifier))
-        found = await client.view(Repos, "repo", bytes.fromhex(identifier[: len(identifier) // 2 * 2]))
-        if not found.statement.lines[0].repo.hex().startswith(identifier.lower()):
-            raise InvalidInput(f"no repo's identifier begins with {identifier}", code="unknown_repo")
-        return found
+        return await client.repo(await identifier_named(client, "repo", identifier))
 
     answer, names = read_view(directory, node, ask, reader, at)
     if as_json:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -170,40 +170,55 @@ def finality(
 @app.command()
 @command
 def show(
-    identifier: Annotated[str, typer.Argument(metavar="ID", help="The transaction's id: 64 hexadecimal digits.")],
+    identifier: Annotated[str, typer.Argument(metavar="ID", help="The transaction's id, or a unique prefix.")],
     valid_until: Annotated[
-        int,
-        typer.Option("--valid-until", min=0, max=2**63 - 1, help="The last height for it, as told when it was sent."),
-    ],
+        int | None,
+        typer.Option(
+            "--valid-until", min=0, max=2**63 - 1, help="Its last valid height, as printed when it was sent; optional."
+        ),
+    ] = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Look up what became of a transaction. Exit code 1 if it was refused, or is not on the ledger.
+    """Look up the outcome of a transaction. Exit code 1 if it was refused, or is not on the ledger.
+
+    Nodes keep outcomes for the replay window; earlier ones need an index.
 
     \b
-    Example: p2pledger tx show ID --valid-until 1017
+    Example: p2pledger tx show ID
     """
     import trio
 
-    from p2pledger.api.client import LookupAnswer
+    from p2pledger.api.references import line_named
+    from p2pledger.api.transaction_lookup import from_index
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
 
-    if not re.fullmatch(r"[0-9a-fA-F]{64}", identifier):
-        raise InvalidInput(
-            f"{identifier!r} is not the id of a transaction", why="it has 64 hexadecimal digits", code="bad_id"
-        )
-    wanted = bytes.fromhex(identifier)
-    remote = Remote(directory)
+    if not re.fullmatch(r"[0-9a-fA-F]{4,64}", identifier):
+        why = "give 4 to 64 hexadecimal digits"
+        raise InvalidInput(f"{identifier!r} is not the id of a transaction", why=why, code="bad_id")
 
-    async def run() -> LookupAnswer:
-        async with remote.connect(node=node) as client:
-            return await client.lookup([(valid_until, wanted)])
+    async def run() -> tuple[bytes, int, int, Any]:
+        async with Remote(directory).connect(node=node) as client:
+            if len(identifier) == 64 and valid_until is not None:
+                wanted, last = bytes.fromhex(identifier), valid_until
+            else:
+                try:
+                    named = await line_named(client, "transaction", identifier)
+                except InvalidInput as error:
+                    if error.code == "unknown_transaction":
+                        error.exit_code = 1
+                    raise
+                wanted, last = named.id, named.number
+                if not last:
+                    height, outcomes = await from_index(client, (wanted,))
+                    return wanted, valid_until or 0, height, outcomes.get(wanted)
+            answer = await client.lookup([(last, wanted)])
+            return wanted, last, answer.height, answer.lines[0]
 
-    answer = trio.run(run)
-    [line] = answer.lines
+    wanted, valid_until, final_height, line = trio.run(run)
     if as_json:
         found = {
             "height": None if line is None else line.height,
@@ -216,11 +231,11 @@ def show(
             "rule": None if line is None else line.rule,
         }
         values = {"id": wanted.hex(), "valid_until": valid_until, "found": line is not None, **found}
-        emit("p2pledger.tx.show/1", {**values, "final_height": answer.height})
+        emit("p2pledger.tx.show/1", {**values, "final_height": final_height})
     elif line is None:
         print(f"not found  {wanted.hex()}")
-        say(f"not on the ledger at height {answer.height} as valid until height {valid_until}")
-        if answer.height < valid_until:
+        say(f"not on the ledger at height {final_height} as valid until height {valid_until}")
+        if final_height < valid_until:
             say("it may still become final; is --valid-until the height that was told when it was sent?")
         else:
             say("it can no longer become final; one that was final long ago is not remembered under its id")

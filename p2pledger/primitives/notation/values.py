@@ -91,6 +91,8 @@ class Names:
     """Hears what a value was taken for that may have been meant otherwise."""
     nodes: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
     """Names by node key. The last key of a name is its present one."""
+    prefixes: Mapping[str, tuple[bytes, ...]] = dataclasses.field(default_factory=dict, kw_only=True)
+    """The accounts that begin with some digits, as far as these were looked up (``api/references.py``)."""
 
     def name_of(self, account: bytes) -> str | None:
         """Return the name of a party, or of a node's account."""
@@ -104,6 +106,9 @@ class Names:
     def find_account(self, text: str) -> bytes | None:
         """Return the account of ``node NAME``, a party, 64 hexadecimal digits, a member's first name, or a node."""
         name = text.strip()
+        if begun := self.prefixes.get(name.lower()):
+            # A party may have named itself after the digits of another's account.
+            return _only(name, "accounts", {*begun, self.accounts.get(as_known(name, self.accounts), begun[0])})
         if name.startswith("node ") and (key := self.find_node(name[5:])):
             return account_of_key(key)
         if (known := as_known(name, self.accounts)) in self.accounts:
@@ -120,7 +125,9 @@ class Names:
         return keys.get(as_known(name, keys))
 
     def node_key(self, text: str) -> bytes:
-        """Return the key of a node's name, or of 64 hexadecimal digits. InvalidInput ``unknown_node``."""
+        """Return the key of a node, given its name or at least 8 hexadecimal digits. InvalidInput ``unknown_node``."""
+        if 8 <= len(text) < 64 and (begun := [key for key in self.nodes if key.hex().startswith(text.lower())]):
+            return _only(text, "keys", {*begun, self.find_node(text) or begun[0]})
         if key := bytes.fromhex(text) if _HEX_32.fullmatch(text) else self.find_node(text):
             return key
         hint = suggestion(text, list(dict.fromkeys(self.nodes.values())))
@@ -129,6 +136,13 @@ class Names:
     def node_name(self, key: bytes) -> str:
         """Return the name of a node, or its key in hexadecimal."""
         return self.nodes.get(key) or key.hex()
+
+
+def _only(text: str, kinds: str, found: set[bytes]) -> bytes:
+    if len(found) > 1:
+        why = ", ".join(sorted(each.hex() for each in found))
+        raise InvalidInput(f"{text} names several {kinds}", why=why, hint="Give all digits", code="ambiguous")
+    return found.pop()
 
 
 def operation_kind(name: str) -> type[Operation]:

@@ -22,6 +22,7 @@ from p2pledger.ledger.market.features.retention.views import MAY_HAVE_RETIRED
 from p2pledger.ledger.market.features.settlement.rows import participants_of, require_instruction
 from p2pledger.ledger.market.features.settlement.views import concerns, instruction
 from p2pledger.ledger.market.overview import views
+from p2pledger.ledger.market.overview.identifiers import arguments_of
 from p2pledger.ledger.market.reading.access import NoView, Reading, optional
 from p2pledger.ledger.market.reading.days import calendar_of, close_of
 from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
@@ -32,10 +33,12 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value, decode_own
 from p2pledger.primitives.responses.history import UNKNOWN_RECORDS, Moment
+from p2pledger.primitives.responses.identifiers import MAX_MATCHES, Identifiers
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, pack
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
+from p2pledger.server.index.identifiers import past_identifiers
 from p2pledger.server.index.retired import instructions_named, last_height_of_view, repos_beginning, trade_day_at
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.final_blocks import Finals
@@ -212,6 +215,14 @@ class Past:
             fields = Fields(arguments, what=f"view {name}", count=3)
             text, party, by = fields.text("text", most=63), optional(fields, "party"), optional(fields, "by")
             return height, pack(InstructionList(self.retired_instructions(text, height, scope, party, by), b""))
+        if name == "past_identifiers":
+            kind, digits = arguments_of(Fields(arguments, what=f"view {name}", count=2))
+
+            def read_at(at: int) -> Reading:
+                return Reading(self.index.at(at), self.place(at), scope.key, scope)
+
+            matches = past_identifiers(self.index, self.finals, read_at, kind, digits, self.place(height).height)
+            return height, pack(Identifiers(tuple(islice(matches, MAX_MATCHES))))
 
         def respond(state: Readable, at: int = height) -> bytes:
             return views.view(state, self.place(at), scope.key, name, arguments, scope)

@@ -58,6 +58,7 @@ SINGLE = {
     "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
     "recovery repo",
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
+    "at most ten matches": "identifiers",
     "the operations in the question": "explain shortages signers",
 }
 """The views that need no cursor, by their subject."""
@@ -124,7 +125,7 @@ def market():
         **dict.fromkeys(("party", "subject", "member", "who"), ALICE), "reader": account("regulator"), "account": POOL,
         "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,
         "instruction": trades[0], "limit": 100, "reference": "", "operation": Transfer.code, "number": 1,
-        "operations": (encode(Issue(BOND, BOB, 1).values()),),
+        "operations": (encode(Issue(BOND, BOB, 1).values()),), "kind": "repo", "digits": "abcd",
         **dict.fromkeys(("contract", "repo", "draft"), bytes(32)), **dict.fromkeys(("skip", "amount", "removed"), 0),
     }  # fmt: skip
     return world, values

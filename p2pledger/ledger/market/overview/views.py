@@ -14,7 +14,7 @@ from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import View
 from p2pledger.ledger.market.features.retention.views import explained
-from p2pledger.ledger.market.overview import directory, holdings, settled, shortages, tasks
+from p2pledger.ledger.market.overview import directory, holdings, identifiers, settled, shortages, tasks
 from p2pledger.ledger.market.reading import budget
 from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.ledger.market.reading.budget import CURSOR
@@ -28,6 +28,7 @@ from p2pledger.primitives.schema.fields import (
     AssetName,
     Blob,
     Number,
+    Text,
 )
 from p2pledger.primitives.schema.forms import ListOf
 
@@ -59,6 +60,7 @@ _ALL: Final = (
     View("readers", directory.readers, (), Tells.PUBLIC),
     View("shortages", shortages.shortages, (_OPERATIONS,), Tells.OWN),
     View("settled", settled.settled, (Number("height"), Number("skip")), Tells.OWN),
+    View("identifiers", identifiers.identifiers, (Text("kind", 1, 16), Text("digits", 4, 64)), Tells.OWN),
     *(each for feature in FEATURES for each in feature.views),
 )
 

@@ -23,7 +23,7 @@ __all__ = ["explain", "order_records", "orders", "party_orders"]
 def orders(read: Reading, fields: Fields) -> OrderList:
     """A page of regulatory orders, by identifier. A full page has 1,000 lines, and its last one is the cursor."""
     rows = read.books.rows(OrderRow, after=optional(fields, "after") or None)
-    page = islice((each for each in rows if _concerns(read, each[1])), PAGE)
+    page = islice((each for each in rows if may_read_order(read, each[1])), PAGE)
     return OrderList(tuple([_order_line(key, row) for key, row in page]))
 
 
@@ -41,7 +41,7 @@ def party_orders(read: Reading, fields: Fields) -> OrderRecords:
 
 def _records(read: Reading, candidates: Iterable[tuple[bytes, OrderRow]]) -> OrderRecords:
     pager = Pager(read)
-    rows = (each for each in pager.rows(candidates) if _concerns(read, each[1]))
+    rows = (each for each in pager.rows(candidates) if may_read_order(read, each[1]))
     page = dict(islice(rows, PAGE))
     has_more = any(rows)
     lifted_by = {row.lifts: key for key, row in read.indexed(RELEASES, page)}
@@ -52,7 +52,7 @@ def _records(read: Reading, candidates: Iterable[tuple[bytes, OrderRow]]) -> Ord
     return OrderRecords(tuple(lines), lines[-1].line.id if has_more else pager.next)
 
 
-def _concerns(read: Reading, row: OrderRow) -> bool:
+def may_read_order(read: Reading, row: OrderRow) -> bool:
     """Whether one may read of an order: all may of one that reaches everybody's units of an asset."""
     reached = tuple(filter(None, (row.party, row.account)))
     others = tuple(filter(None, (row.authority, row.approver, row.target)))

@@ -1,0 +1,153 @@
+"""The view that completes the first digits of an identifier, by a range read in the table of its kind.
+
+In a closed network it leaves out the records that the reader may not read, so they cannot make a prefix ambiguous.
+Accounts, offers and transactions are open to whoever can name them, and so to whoever knows 16 digits.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from p2pledger.ledger import queries
+from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.ledger.market.conditions.orders import OrderRow
+from p2pledger.ledger.market.features.contracts.rows import ContractRow
+from p2pledger.ledger.market.features.drafts.rules import DraftRow
+from p2pledger.ledger.market.features.escrow.rules import EscrowRow
+from p2pledger.ledger.market.features.governance.rows import NumberRow
+from p2pledger.ledger.market.features.links.rules import Crossing
+from p2pledger.ledger.market.features.obligations.rows import Obligation
+from p2pledger.ledger.market.features.offers.rules import OfferRow
+from p2pledger.ledger.market.features.orders.views import may_read_order
+from p2pledger.ledger.market.features.payments.rules import Payment
+from p2pledger.ledger.market.features.repo.rows import RepoRow
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow
+from p2pledger.ledger.market.features.settlement.views import concerns
+from p2pledger.ledger.market.reading.access import NoView, Reading
+from p2pledger.ledger.tables import Account, PartRow, ReplayRow, Stake, Table
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.identifiers import (
+    MAX_MATCHES,
+    MIN_DIGITS,
+    UNGUESSABLE_DIGITS,
+    IdentifierLine,
+    Identifiers,
+)
+
+
+class Kind(NamedTuple):
+    """A kind of record whose key is its identifier.
+
+    ``sides`` returns the accounts that describe a record. Unless ``may_read`` decides, their readers may find it.
+    """
+
+    row: Any
+    sides: Callable[[Any], tuple[bytes, ...]]
+    may_read: Callable[[Reading, bytes, Any], object] | None = None
+    is_open_by_name: bool = False
+
+    @property
+    def prefix(self) -> bytes:
+        return bytes(self.row.prefix()) if issubclass(self.row, PartRow) else b""
+
+
+def _is_public(read: Reading, identifier: bytes, row: Any) -> bool:
+    return True
+
+
+def _may_read_account(read: Reading, account: bytes, row: Account) -> object:
+    return read.name(account) or read.scope.may_read(account)
+
+
+def _may_read_escrow(read: Reading, identifier: bytes, row: EscrowRow) -> bool:
+    return read.scope.may_read_any((row.account, row.beneficiary, *row.signers), row.asset)
+
+
+def _may_read_payment(read: Reading, identifier: bytes, row: Payment) -> object:
+    return read.scope.may_read(row.payer, row.source_asset) or read.scope.may_read(row.payee, row.target_asset)
+
+
+KINDS: Final = {
+    "account": Kind(Account, lambda row: (), _may_read_account, is_open_by_name=True),
+    "action": Kind(ActionRow, lambda row: (), _is_public),
+    "contract": Kind(ContractRow, lambda row: (row.terms.by, row.terms.other)),
+    "crossing": Kind(Crossing, lambda row: (row.account,)),
+    "draft": Kind(DraftRow, lambda row: (row.by,), lambda read, _, row: read.scope.may_read_any(row.concerned)),
+    "escrow": Kind(EscrowRow, lambda row: (row.account, row.beneficiary), _may_read_escrow),
+    "instruction": Kind(InstructionRow, lambda row: (row.by,), concerns),
+    "obligation": Kind(Obligation, lambda row: (row.debtor, row.creditor)),
+    "offer": Kind(OfferRow, lambda row: (row.by, row.taker), is_open_by_name=True),
+    "order": Kind(OrderRow, lambda row: (row.authority,), lambda read, _, row: may_read_order(read, row)),
+    "payment": Kind(Payment, lambda row: (row.payer, row.payee), _may_read_payment),
+    "proposal": Kind(NumberRow, lambda row: (), _is_public),
+    "repo": Kind(RepoRow, lambda row: (row.seller, row.buyer)),
+    "stake": Kind(Stake, lambda row: (row.account,), _is_public),
+}
+
+
+def identifiers(read: Reading, fields: Fields) -> Identifiers:
+    """Up to 10 records of a kind whose identifiers begin with 4 to 64 hexadecimal digits."""
+    kind, digits = arguments_of(fields)
+    if kind == "transaction":
+        lines = _transactions(read, digits)
+    elif kind in KINDS:
+        lines = _records(read, kind, digits)
+    else:
+        raise NoView("bad_arguments", f"there is no kind {kind!r}; known are: {', '.join(KINDS)}, transaction")
+    return Identifiers(tuple(islice(lines, MAX_MATCHES)))
+
+
+def arguments_of(fields: Fields) -> tuple[str, str]:
+    """Return the kind, and the digits in lower case."""
+    kind, digits = fields.text("kind", most=16), fields.text("digits", most=64).lower()
+    if not re.fullmatch(f"[0-9a-f]{{{MIN_DIGITS},}}", digits):
+        raise NoView("bad_arguments", f"an identifier is named by at least {MIN_DIGITS} hexadecimal digits")
+    return kind, digits
+
+
+def whole_bytes(digits: str) -> bytes:
+    return bytes.fromhex(digits[: len(digits) // 2 * 2])
+
+
+def may_find_transactions(read: Reading, digits: str) -> bool:
+    return read.scope.reads_all or len(digits) >= UNGUESSABLE_DIGITS
+
+
+def line_of(read: Reading, name: str, identifier: bytes, row: Any, digits: str) -> IdentifierLine | None:
+    """Describe a record; None if the reader may not find it by these digits."""
+    kind = KINDS[name]
+    sides = tuple(filter(any, kind.sides(row)))
+    if read.scope.reads_all or (
+        kind.may_read(read, identifier, row) if kind.may_read else read.scope.may_read_any(sides)
+    ):
+        if name == "proposal":
+            return IdentifierLine(identifier, name, f"number {row.number}", row.number) if any(identifier) else None
+        about = {"account": lambda: read.owner_name(identifier), "action": lambda: asset_text(row.terms.asset)}
+        detail = about[name]() if name in about else " and ".join(map(read.called, sides))
+        return IdentifierLine(identifier, name, detail)
+    return IdentifierLine(identifier, name, "") if kind.is_open_by_name and len(digits) >= UNGUESSABLE_DIGITS else None
+
+
+def _records(read: Reading, name: str, digits: str) -> Iterator[IdentifierLine]:
+    kind = KINDS[name]
+    for key, data in queries.rows(read.version, kind.row.table, kind.prefix + whole_bytes(digits)):
+        identifier = key[len(kind.prefix) :][:32]
+        if identifier.hex().startswith(digits):
+            if line := line_of(read, name, identifier, kind.row.decode(data), digits):
+                yield line
+
+
+def _transactions(read: Reading, digits: str) -> Iterator[IdentifierLine]:
+    """Receipts sort by their last valid height, so this takes two reads for each height of the replay window."""
+    after = None
+    while may_find_transactions(read, digits) and (page := read.version.scan(Table.REPLAY, b"", after, 1)):
+        valid_until = page[0][0][:8]
+        for key, data in queries.rows(read.version, Table.REPLAY, valid_until + whole_bytes(digits)):
+            if key[8:].hex().startswith(digits):
+                detail = f"height {ReplayRow.decode(data).height}"
+                yield IdentifierLine(key[8:], "transaction", detail, int.from_bytes(valid_until, "big"))
+        after = valid_until + b"\xff" * 32

@@ -1,0 +1,33 @@
+"""The response of the view that completes identifiers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.primitives.deferred import dataclass
+
+MIN_DIGITS: Final = 4
+"""The shortest prefix of an identifier."""
+MIN_ACCOUNT_DIGITS: Final = 12
+"""The shortest prefix of an account, so that a mistyped name or number never names one by chance."""
+UNGUESSABLE_DIGITS: Final = 16
+"""Whoever knows this many digits has been given the identifier."""
+MAX_MATCHES: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class IdentifierLine:
+    """``detail`` tells a person which record it is. ``number`` is a proposal's number, a block's height, or the last
+    valid height of a transaction that is in the state; else 0."""
+
+    id: bytes
+    kind: str
+    detail: str
+    number: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Identifiers:
+    """At most ``MAX_MATCHES`` records whose identifiers begin with the digits."""
+
+    lines: tuple[IdentifierLine, ...]

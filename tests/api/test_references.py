@@ -1,0 +1,124 @@
+"""Prefixes of identifiers, resolved against a market in this process."""
+
+from contextlib import nullcontext
+from dataclasses import replace
+from functools import cache
+
+import pytest
+import trio
+
+from p2pledger.api.connection import RequestFailed
+from p2pledger.api.queries import Questions
+from p2pledger.api.references import completed, identifier_named, record_kinds
+from p2pledger.ledger.market.overview.identifiers import KINDS
+from p2pledger.ledger.market.overview.views import NoView, view
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.escrow import OpenEscrow
+from p2pledger.primitives.notation.operations import NAMES, Names, operation_of
+from p2pledger.primitives.responses.queries import ViewAnswer
+from tests.ledger.market import test_view_pages
+from tests.ledger.market.market_world import BOND, account
+from tests.ledger.market.netting.house import house
+from tests.ledger.market.trading import TODAY, at, dvp, instruct
+from tests.ledger.small_market import key
+
+ALICE, BOB = account("alice"), account("bob")
+PARTIES = Names({"alice": ALICE, "bob": BOB}, {BOND: 0})
+
+
+class Node(Questions):
+    """Answers views from a world."""
+
+    def __init__(self, world):
+        self.world, self._viewing = world, nullcontext()
+
+    def check_loop(self):
+        pass
+
+    async def query(self, kind, name, arguments):
+        try:
+            data = view(self.world.version, self.world.place, key("alice").public_key, name, arguments)
+        except NoView as refusal:
+            raise RequestFailed(refusal.sentence, code=refusal.code) from None
+        return ViewAnswer(self.world.height, bytes(32), data).values()
+
+
+def twins(operation):
+    """Return two copies whose identifiers share exactly 4 digits."""
+    seen = {}
+    for number in range(2**16):
+        made = replace(operation, salt=number.to_bytes(16, "big"))
+        other = seen.setdefault(made.id[:2], made)
+        if other.id.hex()[:5] != made.id.hex()[:5]:
+            break
+    return other, made
+
+
+@cache
+def crowded():
+    world = house(alice={BOND: 1_000})
+    escrows = twins(OpenEscrow(ALICE, bytes(16), BOND, 1, BOB, after_height=10**6, expires_ms=at(TODAY + 5, 9)))
+    trades = twins(instruct("alice", dvp(), "bob"))
+    world.do([*escrows, *trades], "alice")
+    world.do(NAMES["cancel"](trades[1].id, ALICE), "alice")
+    return Node(world), {"return_escrow": escrows, "cancel": trades}
+
+
+def made(node, name, names=PARTIES, **fields):
+    given, names = trio.run(completed, node, names, name, fields)
+    return operation_of(name, given, names, bytes(16))
+
+
+def test_every_identifier_field_of_an_operation_has_a_kind() -> None:
+    assert {kind for each in NAMES.values() for kind in record_kinds(each.form).values()} <= set(KINDS)
+
+
+@pytest.mark.parametrize("kind", ["account", "action", "contract", "draft", "obligation", "order", "proposal"])
+def test_a_prefix_finds_each_record(kind: str) -> None:
+    world, row = test_view_pages.market()[0], KINDS[kind]
+    found = [key[len(row.prefix) :][:32] for key, _ in world.version.scan(row.row.table, row.prefix, None, 100)]
+    assert len(found) >= 3
+    for identifier in filter(any, found):
+        assert trio.run(identifier_named, Node(world), kind, identifier.hex()[:9].upper()) == identifier
+
+
+@pytest.mark.parametrize(("name", "field"), [("return_escrow", "escrow"), ("cancel", "instruction")])
+def test_an_ambiguous_prefix_lists_the_candidates_even_if_only_one_is_open(name: str, field: str) -> None:
+    node, pairs = crowded()
+    with pytest.raises(InvalidInput) as refused:
+        made(node, name, by="alice", **{field: pairs[name][0].id.hex()[:4]})
+    for each in pairs[name]:
+        assert each.id.hex()[:16] in refused.value.why
+        said = []
+        found = made(node, name, replace(PARTIES, say=said.append), by="alice", **{field: each.id.hex()[:5]})
+        assert (getattr(found, field), said) == (each.id, [f"{each.id.hex()[:5]} is {field} {each.id.hex()}"])
+
+
+def test_a_prefix_of_another_kind_is_unknown() -> None:
+    node, pairs = crowded()
+    with pytest.raises(InvalidInput, match="there is no such escrow"):
+        made(node, "return_escrow", by="alice", escrow=pairs["cancel"][0].id.hex()[:8])
+
+
+def test_a_proposal_is_named_by_its_number() -> None:
+    node = Node(test_view_pages.market()[0])
+    wanted = trio.run(node.proposal, 2).statement.proposal.id
+    assert made(node, "withdraw_proposal", by="alice", proposal="2").proposal == wanted
+
+
+def test_an_account_needs_twelve_digits_and_no_name_can_capture_them() -> None:
+    node, digits = crowded()[0], BOB.hex()[:12]
+    gift = {"source": "alice", "asset": BOND, "amount": "1"}
+    assert made(node, "transfer", target=digits, **gift).target == BOB
+    with pytest.raises(InvalidInput, match="there is no account"):
+        made(node, "transfer", target=digits[:11], **gift)
+    with pytest.raises(InvalidInput, match="names several accounts"):
+        made(node, "transfer", replace(PARTIES, accounts={"alice": ALICE, digits: ALICE}), target=digits, **gift)
+
+
+def test_a_node_key_is_named_by_a_prefix() -> None:
+    keys = bytes(31) + b"\1", bytes(5) + b"\1" * 27
+    names = replace(PARTIES, nodes=dict(zip(keys, "AB", strict=True)))
+    assert made(crowded()[0], "stake", names, account="alice", amount="1", key=keys[1].hex()[:12]).key == keys[1]
+    with pytest.raises(InvalidInput, match="names several keys"):
+        names.node_key("00000000")
