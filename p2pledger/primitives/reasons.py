@@ -133,7 +133,7 @@ class Reason(IntEnum):
     BAD_SIGNATURE = 103, "A signature is not valid."
     BUSY = 104, "The node is at capacity; retry after the time that it states."
     ALREADY_PENDING = 105, "The same transaction is already pending at this node."
-    NOT_READY = 106, "The node is starting or catching up."
+    NOT_READY = 106, "The node is read-only, has no seat, or has not reached a restart."
     NOT_IN_FORCE = 107, "The transaction has an operation of a rules version that is not in force yet."
     BAD_NETTING = 200, "The netting terms are inconsistent, or the market or the membership does not allow this."
     CAP_WITHOUT_COVER = 201, "The member's cover would be worth less than its cap."
