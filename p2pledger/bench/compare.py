@@ -56,7 +56,7 @@ def compare(before: Results, after: Results) -> list[Difference]:
         one, other = (plan.get(name) for plan in plans)
         if one != other:
             raise InvalidInput(
-                "the two measured different things", why=f"{name} was {one!r} and then {other!r}", code="usage"
+                "the two results measured different things", why=f"{name} was {one!r} and then {other!r}", code="usage"
             )
     keys = _KEYS[before.kind]
     others = {tuple(row.get(key) for key in keys): row for row in after.rows}

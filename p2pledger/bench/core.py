@@ -1,11 +1,11 @@
 """Measures the core beside every peer that is installed: ``p2pledger bench core``.
 
-How it is measured. Everything runs in one thread, through the Python API, over input from fixed seeds. What is compared
-takes turns: in each round every contender runs once, so that a busy neighbour or a falling clock meets all of them
-alike. Times are the processor time of the thread (``time.thread_time``), so waiting for the processor does not count;
-what others do to the caches and the memory does. Minimum and median of the rounds are kept, ratios are of medians. A
-*canary*, one fixed loop of plain Python, is timed in every round as well: if its median is far from its minimum, or
-from what it was elsewhere, the machine was not itself.
+How it is measured. Everything runs in one thread, through the Python API, over input from fixed seeds. The contenders
+run in alternation, once in each round, so that other load or a falling clock rate affects them all alike. Times are the
+processor time of the thread (``time.thread_time``), so waiting for the processor does not count; what others do to the
+caches and the memory does. Minimum and median of the rounds are kept, ratios are of medians. A *canary*, one fixed loop
+of plain Python, is timed in every round as well: if its median is far from its minimum, or from what it was elsewhere,
+the machine was not itself.
 
 Peers that check signatures one by one are timed over some of the signatures and told per signature.
 """
@@ -130,7 +130,7 @@ def measure(amounts: Amounts, only: str = "", levels: Sequence[str] = ()) -> Ite
 
 
 def _timings(rounds: int, contenders: Sequence[Contender]) -> list[Timing]:
-    """Every contender once a round, in turns; before the first round once without being timed."""
+    """Time the contenders in alternating runs, after one untimed run of each."""
     times: list[list[float]] = [[] for _ in contenders]
     for _, _, work in contenders:
         work()
@@ -318,7 +318,7 @@ def block(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
 
 
 def rules(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
-    """The same block with ever more transactions that bear rules, in turns; the peer is the plain one."""
+    """Time one block with a growing share of transactions under rules, alternating with the plain block."""
     market = Market(amounts.of(4_000, 200))
     count = market.count
     (name, plain), *mixed = market.blocks()

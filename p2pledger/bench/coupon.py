@@ -114,7 +114,7 @@ def measure(holders: int, transfers: int) -> Iterator[Phase]:
     while ledger.action.status < ActionStatus.RECORDED:
         writing.append(ledger.block(record_ms)[1])
         if ledger.action.status is ActionStatus.RECORDING:
-            # No due work at this time of the block: its transfers alone.
+            # No scheduled task is due at this block time, so only the transfers count.
             trading.append(ledger.block(record_ms - 1, ledger.transfers(transfers))[1])
     yield phase_of("holders written down", holders, writing)
     yield phase_of("transfers of the bond meanwhile", transfers * len(trading), trading)

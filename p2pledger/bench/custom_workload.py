@@ -32,7 +32,7 @@ from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["trades_of"]
 
-_HINT: Final = "It takes (world, dice) and yields p2pledger.load.trades.Trade.plain(...)"
+_HINT: Final = "It takes (world, random generator) and yields p2pledger.load.trades.Trade.plain(...)"
 
 
 def trades_of(name: str, world: World, dice: random.Random, count: int) -> Iterator[Trade]:

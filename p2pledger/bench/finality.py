@@ -1,9 +1,9 @@
 """How long it takes until a trade is final, over the offered load: ``p2pledger bench finality``.
 
-Each offered rate is run several times, each time in a fresh process with a fresh cluster, and so that the rates take
-turns: what changes on the machine meanwhile meets all of them. Latencies of the runs of one rate are merged; the
-intervals come from drawing whole runs. A rate of which one run was not correct, or of which the generator itself was
-too late in half of the runs or more, has no figures: the row says what was wrong instead.
+Each offered rate is run several times, each time in a fresh process with a fresh cluster, and the rates alternate, so
+that changes on the machine affect all of them alike. Latencies of the runs of one rate are merged; the intervals come
+from drawing whole runs. A rate of which one run was not correct, or of which the generator itself was too late in half
+of the runs or more, has no figures: the row says what was wrong instead.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Settings:
     plan: Plan
 
     def plans(self) -> list[Plan]:
-        """In the order in which they are run: the rows take turns. Each round has a seed of its own."""
+        """The runs in order, alternating between the rows. Each round has its own seed."""
         return [
             replace(self.plan, arrivals=arrivals, seed=self.plan.seed + turn)
             for turn in range(self.runs)

@@ -1,9 +1,9 @@
 """How fast payloads reach every node, over size and rate: ``p2pledger bench gossip``.
 
-Each load (a size and a way to arrive) is run several times, each time in a fresh process, and the loads take turns.
-A load is *sustained* if the backlog, what was due and had not reached everybody, did not grow: the upper bound at 95 %
-of its slope is at most 1 % of the offered rate, in most runs. The generator shares the process with the nodes, so it
-may be late itself; latencies count from the moment that was meant, so this is in them.
+Each load (a size and an arrival pattern) is run several times, each time in a fresh process, and the loads alternate. A
+load is *sustained* if the backlog, what was due and had not reached everybody, did not grow: the upper bound at 95 % of
+its slope is at most 1 % of the offered rate, in most runs. The generator shares the process with the nodes, so it may
+be late itself; latencies count from the moment that was meant, so this is in them.
 """
 
 from __future__ import annotations

@@ -66,13 +66,16 @@ class SpreadPlan:
         if not _NUMBER_BYTES < self.size_bytes <= MAX_PAYLOAD_BYTES:
             raise InvalidInput(f"a payload has {_NUMBER_BYTES + 1} to {MAX_PAYLOAD_BYTES:,} bytes", code="usage")
         if self.nodes < 2 or not (self.degree == 0 or 2 <= self.degree < self.nodes) or self.degree % 2:
-            raise InvalidInput("at least 2 nodes; the degree is even and below them, or 0 for all", code="usage")
+            raise InvalidInput(
+                "at least 2 nodes are required; the degree must be even and below their number, or 0 for all",
+                code="usage",
+            )
         if not 0 <= self.warmup_s < self.seconds or self.limit_s <= 0:
             raise InvalidInput("the window must be longer than the warm-up, and the limit positive", code="usage")
         if not isfinite(self.seconds) or not isfinite(self.limit_s):
-            raise InvalidInput("the window and the limit must end", code="usage")
+            raise InvalidInput("the window and the limit must be finite", code="usage")
         if max(self.moments()) < self.warmup_s:
-            raise InvalidInput(f"of {self.arrivals} nothing falls due behind the warm-up", code="usage")
+            raise InvalidInput(f"{self.arrivals} schedules no arrival after the warm-up", code="usage")
         # All nodes share one process, which holds both ends of every session.
         sockets, allowed = self.nodes * ((self.degree or self.nodes - 1) + 1), getrlimit(RLIMIT_NOFILE)[0]
         if sockets > allowed != RLIM_INFINITY:
@@ -353,7 +356,7 @@ async def _connect(nodes: Sequence[_Node], edges: Sequence[tuple[int, int]], nur
 async def _publish(
     nodes: Sequence[_Node], payloads: Sequence[bytes], moments: Sequence[float], started_s: float
 ) -> list[float]:
-    """Each payload at its moment, by the nodes in turn. By how much each was late."""
+    """Publish each payload on schedule, rotating through the nodes. Return how late each one was."""
     lags_s: list[float] = []
     while len(lags_s) < len(moments):
         await trio.sleep_until(started_s + moments[len(lags_s)])

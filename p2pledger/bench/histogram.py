@@ -105,7 +105,7 @@ class Histogram:
             raise InvalidInput("no samples, so no percentile", code="no_samples")
         if _RARE <= share < 1 and total < _RARE_SAMPLES:
             raise InvalidInput(
-                f"{share:.4%} of {total:,} samples is not told", why="10,000 are needed", code="no_samples"
+                f"{share:.4%} of {total:,} samples cannot be determined", why="10,000 are needed", code="no_samples"
             )
         rank = max(1, -int(-share * total // 1))
         seen = 0

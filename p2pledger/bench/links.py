@@ -215,7 +215,7 @@ async def _places(names: Sequence[str], topology: Topology | None) -> AsyncItera
 
 
 async def _delays(places: Sequence[_Place], samples: int) -> dict[tuple[str, str], list[float]]:
-    """(source, target) -> milliseconds of each small frame. All ways take turns, so that a busy moment meets all."""
+    """Return the delays of small frames in ms, by (source, target). Links alternate, so load affects all alike."""
     by_name = {place.name: place for place in places}
     ways = [(place.name, target) for place in places for target in place.numbers]
     for _ in range(samples):
@@ -253,7 +253,7 @@ async def _rate_mbit(places: Sequence[_Place], source: _Place, targets: Sequence
 
 
 def _floods(topology: Topology, names: Sequence[str]) -> list[tuple[str, tuple[str, ...], float, bool]]:
-    """(source, targets, megabits a second by the manifest, whether it is judged) of each flood."""
+    """(source, targets, megabits a second by the manifest, whether it is checked) of each flood."""
     floods: list[tuple[str, tuple[str, ...], float, bool]] = []
     for source in names:
         others = [name for name in names if name != source and not topology.is_cut(source, name)]

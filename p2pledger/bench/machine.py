@@ -23,8 +23,9 @@ _LIMIT_US: Final = 10_000_000
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """What must be known to judge a figure. ``fsync_*`` is how long a write of 4 KiB takes to be on the disk of the
-    folder in which the nodes keep their data; ``cores`` are those that this process may use."""
+    """The facts about a machine that are needed to interpret a figure. ``fsync_*`` is how long a write of 4 KiB takes
+    to be on the disk of the folder in which the nodes keep their data; ``cores`` are those that this process may use.
+    """
 
     cpu: str
     cores: int

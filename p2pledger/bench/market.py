@@ -2,8 +2,8 @@
 
 The core executes plain transfers in bulk, and with them standing offers and transfers of an asset whose holders need a
 claim. A settlement instruction is executed by the rules in Python, and the bulk path resumes behind it. Here the same
-block is executed with 1 % and 10 % of its transactions replaced by such, in turns with the plain one. Signatures are
-not checked, and scanning is not part of it: the ledger alone is compared.
+block is executed with 1 % and 10 % of its transactions replaced by such transactions, in alternating runs with the
+plain block. Signatures are not checked, and scanning is not part of it: the ledger alone is compared.
 
 ``settlements`` is the whole life of an instruction: both sides of a trade instruct it, delivery against payment, in one
 block, and the ledger settles it by itself in the first block of the next day.

@@ -1,7 +1,7 @@
 """Who runs first where the load and the nodes share processors.
 
-A generator that waits until a node has had its turn is late, and then its lateness is in the latencies: they would be
-the scheduler's and not the ledger's. A client of its own machine does not wait so. Where the system permits it
+A generator that waits for a node to yield the processor is late, and then its lateness is in the latencies: they would
+be the scheduler's and not the ledger's. A client of its own machine does not wait so. Where the system permits it
 (Linux, to root or with CAP_SYS_NICE) the generator therefore runs at real-time priority while the window is open; what
 it uses is missing to the nodes as before.
 """

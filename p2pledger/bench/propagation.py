@@ -8,8 +8,8 @@ when X % have voted for the block, know it to be final, have executed it. The pr
 Both come from the traces of all nodes (``network/tracing.py``), on one machine and so on one clock. Values of X that
 mean the same number of nodes are told once.
 
-A line is fitted to the times over S by quantile regression; below a *knee* times do not depend on S: there the floor of
-latency stands alone. Nothing is said outside of the sizes that were measured.
+A line is fitted to the times over S by quantile regression; below a *knee* times do not depend on S: there the minimum
+latency dominates. Nothing is said outside of the sizes that were measured.
 """
 
 from __future__ import annotations
@@ -162,7 +162,7 @@ class Fit:
     def at(self, size_bytes: float) -> float:
         """InvalidInput outside of what was measured."""
         if not self.from_bytes <= size_bytes <= self.to_bytes:
-            raise InvalidInput(f"{size_bytes:,.0f} bytes are outside of what was measured", code="not_measured")
+            raise InvalidInput(f"{size_bytes:,.0f} bytes are outside the measured range", code="not_measured")
         return max(self.floor_ms, self.line.at(size_bytes))
 
     @property

@@ -66,7 +66,7 @@ def write_report(results: Results) -> Path:
         text = page(results)
     except (KeyError, TypeError, ValueError) as error:
         raise InvalidInput(
-            "the page cannot be made of these runs", where=str(results.folder), why=repr(error), code="no_results"
+            "the page cannot be built from these runs", where=str(results.folder), why=repr(error), code="no_results"
         ) from error
     path.write_text(text, encoding="utf-8")
     return path
@@ -192,7 +192,7 @@ def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
         "trades committed per second",
         [Line("committed", tuple((row["offered_per_s"], row["committed_per_s"]) for row in rows))],
     )
-    yield _curves("Share of all trades that were final within a time (what never ended is missing above)", runs)
+    yield _curves("Share of all trades that were final within a time (unfinished trades are the gap at the top)", runs)
     yield plot(
         "Processors used by all validators together",
         "trades offered per second",
@@ -210,7 +210,7 @@ def stages_plot(title: str, rows: Sequence[Mapping[str, Any]]) -> str:
 def _gossip_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     yield _curves("Share of all payloads that had reached every node within a time", runs)
     yield plot(
-        "Payloads due and not yet everywhere, in the first run of each load",
+        "Scheduled payloads that had not reached every node, in the first run of each load",
         "seconds",
         "payloads",
         [
@@ -231,8 +231,8 @@ def _capacity_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
     runs = [run for run in runs if not run["faults"] and _is_as_asked(run["plan"], results.arguments["plan"])]
     frontier = [row for row in results.summary.get("frontier", ()) if row["bytes_per_s"]]
     yield plot(
-        "The frontier: what blocks of a size sustain",
-        "bytes that a block may name",
+        "Sustained throughput by block size",
+        "block size limit in bytes",
         "bytes per second",
         [Line("sustained", tuple((float(row["size_bytes"]), float(row["bytes_per_s"])) for row in frontier))],
         log_x=True,
@@ -246,7 +246,7 @@ def _capacity_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
                     times.setdefault(f"{clock} {share} %", {}).setdefault(size, []).append(ms)
     yield plot(
         "Median time until a share of the weight has the data of a block, or knows it to be final",
-        "bytes that a block may name",
+        "block size limit in bytes",
         "milliseconds",
         [
             Line(name, tuple((float(size), median(found)) for size, found in sorted(sizes.items())))

@@ -88,7 +88,7 @@ def fresh_run(
             alarm.cancel()
         process.stdout.close()
     if values is None and overdue.is_set():
-        raise P2PLedgerError("a run took longer than it may", why=f"{within_s:.0f} s", code="overdue")
+        raise P2PLedgerError("a run exceeded its time limit", why=f"{within_s:.0f} s", code="overdue")
     if values is None:
         raise P2PLedgerError("a run ended without a result", why=f"exit code {code}", code="run_failed")
     return values

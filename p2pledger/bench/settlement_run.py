@@ -117,7 +117,7 @@ class Plan:
                 "the window must be longer than the warm-up, and limit, validators and gateways positive", code="usage"
             )
         if not isfinite(self.seconds) or not isfinite(self.limit_s):
-            raise InvalidInput("the window and the limit must end", code="usage")
+            raise InvalidInput("the window and the limit must be finite", code="usage")
         if self.engine not in ENGINES:
             raise InvalidInput(
                 f"engine {self.engine!r} is not known", hint=suggestion(self.engine, ENGINES), code="usage"
@@ -127,7 +127,7 @@ class Plan:
         if self.network:
             Topology.parse(self.network).check_names(names)
         if all(moment < self.warmup_s for moment in _moments(self)):
-            raise InvalidInput(f"of {self.arrivals} nothing falls due behind the warm-up", code="usage")
+            raise InvalidInput(f"{self.arrivals} schedules no arrival after the warm-up", code="usage")
         return self
 
     def moments(self) -> list[float]:
@@ -232,8 +232,8 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
     source = workload(plan.workload, count, plan.seed, money_register=BANK)
     if source.count < count:
         raise InvalidInput(
-            f"{plan.workload} has {source.count:,} trades, and {count:,} fall due",
-            why="what is offered would end within the window, and its rate be that of nothing",
+            f"{plan.workload} has {source.count:,} trades, and {count:,} are scheduled",
+            why="the load would end within the window, so its rate would be meaningless",
             hint=f"With these arrivals it lasts for --seconds {next(islice(_moments(plan), source.count, None)):.1f}",
             code="usage",
         )
@@ -333,7 +333,7 @@ async def _run_on(
                 await load.run()
             ended.set()
             nursery.cancel_scope.cancel()
-        progress.say("waiting until all nodes agree, and counting again")
+        progress.say("waiting until all nodes agree, and recounting")
         faults, last_height = await _judge(cluster, plan, load, books, tally, height)
         if venue is not None and not faults:
             faults = await venue.faults(())

@@ -59,14 +59,14 @@ class StoragePlan:
     def check(self) -> StoragePlan:
         """InvalidInput where it cannot be run."""
         if self.trades < 1 or self.validators < 1:
-            raise InvalidInput("at least one trade and one validator", code="usage")
+            raise InvalidInput("at least one trade and one validator are required", code="usage")
         validator_names(self.validators)
         require_memory("--trades", self.trades * 500)
         workload(self.workload, 1, self.seed, money_register=BANK)
         with_overrides(self.engine, Parameters(), self.parameters)
         if self.engine not in RESTING:
             raise InvalidInput(
-                f"under {self.engine} the chain grows on when nothing is left to do, so there is no size to weigh",
+                f"under {self.engine} the chain keeps growing while idle, so it has no final size to measure",
                 hint=f"One of {', '.join(RESTING)}",
                 code="usage",
             )
@@ -143,7 +143,7 @@ async def run_storage(plan: StoragePlan, progress: Progress) -> dict[str, Any]:
                 _, findings = await supply_of(client)
                 faults += findings
             if await _agree(cluster) != before:
-                faults.append("after the restart the nodes stand elsewhere")
+                faults.append("after the restart the nodes have a different state")
         lighter = await _lighter(plan, cluster, faults, progress) if plan.engine == "simplex" else {}
     added = {name: settled[name] - opened.get(name, 0) for name in settled}
     total = sum(added.values())
@@ -173,7 +173,7 @@ async def _lighter(plan: StoragePlan, stopped: Cluster, faults: list[str], progr
     left = bytes_on_disk(folder)  # All of it counts: what opened the market has gone into the snapshots.
     async with _cluster(plan, directory) as cluster:
         if await _agree(cluster) != before:
-            faults.append("after pruning the nodes stand elsewhere")
+            faults.append("after pruning the nodes have a different state")
         async with cluster.connect(node=name) as client:
             await LightClient(cluster.genesis, state).sync(client)
             fetched_bytes = client.counters.bytes_in
@@ -229,7 +229,9 @@ async def _settle(cluster: Cluster, plan: StoragePlan, progress: Progress) -> No
                 open_ids = {order.id for order in orders[at : at + _AT_ONCE]}
                 submission = await client.submit([order.data for order in orders[at : at + _AT_ONCE]])
                 if any(submission.codes):
-                    raise P2PLedgerError("a node did not take the trades", why=str(set(submission.codes)), code="busy")
+                    raise P2PLedgerError(
+                        "a node did not accept the trades", why=str(set(submission.codes)), code="busy"
+                    )
                 while open_ids:
                     for outcome in await anext(settlements):
                         open_ids.discard(outcome.id)

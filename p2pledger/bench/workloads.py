@@ -122,7 +122,7 @@ def _from_file(path: Path, count: int) -> TradeSource:
     except OSError as error:
         why = error.strerror or str(error)
         raise InvalidInput("the trades cannot be read", where=str(path), why=why, code="usage") from None
-    table = Table(text, str(path), _COLUMNS, wholes=("quantity", "price"), wrong="this is no trade", code="usage")
+    table = Table(text, str(path), _COLUMNS, wholes=("quantity", "price"), wrong="this is not a trade", code="usage")
     trades = [_trade(table, number, line) for number, line in enumerate(islice(table, count))]
     if not trades:
         raise InvalidInput("there are no trades", where=str(path), code="usage")

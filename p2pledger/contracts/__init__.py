@@ -1,5 +1,7 @@
-"""Standard contracts: what is paid when, from terms, state and what was observed (ACTUS, https://www.actusfrf.org).
+"""Standard contracts (ACTUS, https://www.actusfrf.org): payments computed from terms, state and observed values.
 
-Nothing here knows a ledger, a clock or a file. ``running`` does what all types have in common; each family of types has
-one file: its schedule, its state at the beginning, and one function for each event.
+This package uses no ledger, clock or file. ``running`` implements the logic common to all contract types. Each family
+of types has one file, with its schedule, its initial state, and one function for each event.
+
+The ledger stores the ``what`` of this package's errors in receipts and rows, so rewording one changes the rules.
 """

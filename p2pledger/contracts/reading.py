@@ -1,8 +1,8 @@
-"""Files with contracts, in the form of the tests that the ACTUS foundation publishes.
+"""Files with contracts, in the format of the tests that the ACTUS foundation publishes.
 
     {"loan-1": {"terms": {...}, "to": "2030-01-01", "dataObserved": {...}, "eventsObserved": [...]}, "loan-2": ...}
 
-All but the terms may be missing. A file may also hold one contract alone, or nothing but its terms.
+Only the terms are required. A file may also hold a single contract, or only its terms.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ class Filed:
     terms: Terms
     observed: Observed
     until: int
-    """0 where the file does not say it."""
+    """0 if the file gives no end date."""
 
 
 def contracts_in(data: bytes, where: str) -> dict[str, Any]:
-    """What stands under the name of each contract; ``read_contract`` makes something of it."""
+    """Return the raw entry of each contract by name, for ``read_contract``."""
     found = json_of(data, where, "file with contracts", decimal=str, code="bad_contract")
     if not isinstance(found, dict) or not found:
         what = "the file holds no contract"
@@ -48,7 +48,7 @@ def contracts_in(data: bytes, where: str) -> dict[str, Any]:
 
 
 def read_contract(name: str, given: Any, where: str) -> Filed:
-    """A contract of a file. InvalidInput names it, and the term or value that cannot be read."""
+    """Parse one contract of a file. Raises InvalidInput naming the contract and the invalid term or value."""
     place = f"{where}, {name}"
     if not isinstance(given, Mapping) or not isinstance(given.get("terms"), Mapping):
         raise InvalidInput("a contract has no terms", where=place, hint='They stand under "terms"', code="bad_contract")

@@ -1,4 +1,4 @@
-"""A contract as people read it: its terms in words, and how two contracts differ, in words and in money."""
+"""Term sheets: a contract's terms in words, and the differences between two contracts in terms and payments."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _PLACES: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One term. ``part`` says of which inner contract it is; empty for the contract itself."""
+    """One term. ``part`` names its inner contract, and is empty for the contract itself."""
 
     part: Said
     term: str
@@ -31,7 +31,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """A term that two contracts do not share. Empty texts where one of them has not agreed on it."""
+    """A term in which two contracts differ. The text is empty for a contract that lacks the term."""
 
     part: Said
     term: str
@@ -42,7 +42,7 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Payments:
-    """What two contracts pay on one day, or in all."""
+    """The payments of two contracts on one day, or in total."""
 
     day: str
     currency: str
@@ -54,7 +54,7 @@ _OWN: Final = Said("", "")
 
 
 def sheet_of(terms: Terms, part: Said = _OWN) -> Iterator[Line]:
-    """The term sheet, in the order in which people ask: who, what, when, how much. Inner contracts come last."""
+    """Return the term sheet, ordered by parties, subject, dates and amounts. Inner contracts come last."""
     for name, value in terms.given.items():
         if name != "contractStructure":
             kind = KINDS[name]
@@ -69,7 +69,7 @@ def sheet_of(terms: Terms, part: Said = _OWN) -> Iterator[Line]:
 
 
 def _inner(reference: Reference, part: Said, number: str) -> Iterator[Line]:
-    """``number``: which it is of several in the same role."""
+    """``number`` distinguishes several inner contracts with the same role."""
     role = Said(*(f"{each}{number}" for each in ROLES[reference.role]))
     name = Said(*(f"{outer}, {inner}".removeprefix(", ") for outer, inner in zip(part, role, strict=True)))
     if reference.terms is not None:
@@ -112,7 +112,7 @@ def _grouped(text: str) -> str:
 
 
 def amount_text(amount: int) -> str:
-    """An amount of money for people: two decimals, thousands parted."""
+    """Format an amount of money with two decimals and thousands separators."""
     whole, _, fraction = number_text(amount, _PLACES).partition(".")
     return f"{'-' if whole.startswith('-') else ''}{abs(int(whole)):,}.{fraction.ljust(_PLACES, '0')}"
 

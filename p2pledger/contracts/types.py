@@ -1,4 +1,4 @@
-"""All contract types, and how a contract is made of its terms."""
+"""All contract types, and the construction of a contract from its terms."""
 
 from __future__ import annotations
 
@@ -53,9 +53,9 @@ def contract_of(
     rules_version: int = NEWEST_RULES,
     select: Select | None = None,
 ) -> Contract:
-    """The contract, with all that runs inside it. InvalidInput names the first term that is missing or contradicts.
+    """Build the contract and its inner contracts. Raises InvalidInput naming the first missing or inconsistent term.
 
-    ``rules_version``: the ledger keeps a contract on the version under which it was agreed.
+    ``rules_version`` is the version under which the contract was agreed, which the ledger keeps for it.
     """
     for fault in faults_of(terms, rules_version):
         if fault.is_fatal:
@@ -100,7 +100,7 @@ def lost_events(whole: Contract) -> Iterator[Fault]:
 
 
 def lint(terms: Terms, until: int = 0, is_open: BusinessDays | None = None) -> list[Fault]:
-    """All that is wrong with a contract and with those it is built on; empty if nothing is."""
+    """Return all faults of a contract and of its underlying contracts."""
     faults = list(faults_of(terms))
     if not any(fault.is_fatal for fault in faults):
         for part in FAMILIES[terms.contractType].parts(terms):

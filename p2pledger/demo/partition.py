@@ -66,7 +66,7 @@ async def cut_and_heal(cluster: Cluster, seconds: float, view: View) -> Partitio
     known = [set(await _forks(cluster, half[0])) for half in names]
     apart = [await _head(cluster, half[0]) for half in names]
     cluster.heal()
-    view.say(f"healed: the halves stand at heights {apart[0].height} and {apart[1].height}")
+    view.say(f"healed: the halves are at heights {apart[0].height} and {apart[1].height}")
     healed_s = trio.current_time()
     forked = apart[0].block != apart[1].block
     new: list[list[ForkLine]] = [[], []]

@@ -1,7 +1,7 @@
 """Plays a scenario on a cluster of processes, and says of each step whether the ledger answered as expected.
 
-Steps are done strictly one after the other: a transaction is final before the next step begins, so each is judged on
-the books that the step before has left. Members send from different nodes; what is looked at is read from a node that
+Steps are done strictly one after the other: a transaction is final before the next step begins, so each is validated
+against the state after the previous step. Members send from different nodes; what is looked at is read from a node that
 has reached the height of the last step. At the end the nodes must stand alike and the books must add up, by the
 ledger's own check and by a recount of its rows that shares no code with it.
 
@@ -230,8 +230,9 @@ class _Player:
         return StepReport(step.number, step.title, step.chapter, expected, outcome, code, ok, rule, sentence, took_ms)
 
     async def _client(self, member: str) -> Client:
-        """A session of a member; members take turns at the nodes. Where nobody is named, or who is no member of the
-        genesis, it is an operator's, who sees everything."""
+        """Return a member's session; members are spread over the nodes. For an unnamed or non-genesis party, return an
+        operator's session, which may read everything.
+        """
         if member not in self.cluster.consortium.member_keys:
             member = ""
         if member not in self.clients:

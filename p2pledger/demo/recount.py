@@ -43,8 +43,8 @@ async def recount(client: Client) -> tuple[int, list[str]]:
         _, free, locked = fields(row)
         held[key[:16]] += free + locked
         if locked != encumbered.pop(key, 0):
-            findings.append(f"{_name(key[:16])}: the encumbered part of a holding is not the sum of what encumbers it")
-    findings += [f"{_name(key[:16])}: something encumbers a holding that is not there" for key in encumbered]
+            findings.append(f"{_name(key[:16])}: the encumbered part of a holding is not the sum of its encumbrances")
+    findings += [f"{_name(key[:16])}: an encumbrance has no holding" for key in encumbered]
     arrived: Counter[bytes] = Counter()
     departed: Counter[bytes] = Counter()
     for asset in tables[_ASSETS].keys() | held.keys():
@@ -53,7 +53,9 @@ async def recount(client: Client) -> tuple[int, list[str]]:
         arrived[asset[:12]] += came
         departed[asset[:12]] += went
         if held[asset] != issued - redeemed + came - went:
-            findings.append(f"{_name(asset)}: {held[asset]} are held of {issued - redeemed + came - went}")
+            findings.append(
+                f"{_name(asset)}: holdings total {held[asset]}, but the supply is {issued - redeemed + came - went}"
+            )
     for instrument in arrived.keys() | departed.keys():
         if arrived[instrument] != departed[instrument]:
             name = instrument.rstrip(b"\0").decode()

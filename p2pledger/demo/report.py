@@ -102,7 +102,7 @@ class Report:
 
     @staticmethod
     def _partition_lines(partition: Partition) -> list[str]:
-        text = [f"Cut        for {partition.seconds:.1f} s into two halves that did not hear of each other:"]
+        text = [f"Cut        for {partition.seconds:.1f} s into two halves that could not reach each other:"]
         for half in partition.halves:
             grown = half.height - half.height_before
             what = f"made {grown:,} block{'' if grown == 1 else 's'} and stood" if grown else "halted"

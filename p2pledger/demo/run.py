@@ -113,7 +113,7 @@ class Settings:
         if self.kill and self.validators < least:
             raise InvalidInput(
                 f"--kill needs at least {least} validators",
-                why=f"{self.validators} tolerate none that is down",
+                why=f"a network of {self.validators} tolerates no failed validator",
                 code="usage",
             )
         if self.partition and self.validators < 2:

@@ -34,8 +34,8 @@ A scenario is a TOML file. People of the market write and read it; nothing in it
 A step of several operations, all or nothing, has ``operations = [{ operation = "...", fields = {...} }, ...]`` instead.
 ``rule = "..."`` beside ``expect`` wants these words in the name of the rule that refuses. ``save = "bond_sale"`` keeps
 the identifier of the object that the (first) operation makes; ``within_s`` lets a look wait until it shows what is
-expected; ``measure = "..."`` keeps the time from sending until final under a name. All advances together make at most
-a day.
+expected; ``measure = "..."`` keeps the time from sending until final under a name. All advances together make at most a
+day.
 
 Texts may hold expressions in braces:
 
@@ -50,8 +50,8 @@ Texts may hold expressions in braces:
     {key alice}         the public key of somebody, for the policy of an account that is opened for him: the step that
                         opens it saves it as "alice", and from then on he signs by that name
 
-Everything is judged before anything runs: unknown keys, operations, fields, views, roles and reasons are refused with
-the nearest name that is known.
+Everything is validated before anything runs: unknown keys, operations, fields, views, roles and reasons are refused
+with the nearest name that is known.
 """
 
 from __future__ import annotations
@@ -287,7 +287,7 @@ _LOOK_KEYS: Final = ("title", "chapter", "look", "of", "expect", "within_s")
 
 @dataclass
 class _Reader:
-    """Judges a scenario as it reads it."""
+    """Validates a scenario while reading it."""
 
     path: str
     operations: Mapping[str, Mapping[str, bool]]
@@ -314,7 +314,7 @@ class _Reader:
         if found is None:
             self.wrong(f"{key} is missing")
         if type(found) is not kind and not (kind is float and type(found) is int):
-            self.wrong(f"{key} is {found!r}, which is no {_NAMES[kind]}")
+            self.wrong(f"{key} is {found!r}, which is not a valid {_NAMES[kind]}")
         return found
 
     def scenario(self, data: Mapping[str, Any]) -> Scenario:
@@ -368,11 +368,11 @@ class _Reader:
         text = self.value(table, "advance", str)
         counted = _LENGTH.fullmatch(text)
         if counted is None:
-            self.wrong(f"{text!r} is no length of time", f"A number with {', '.join(_UNITS_MS)}, such as 8h")
+            self.wrong(f"{text!r} is not a duration", f"A number with {', '.join(_UNITS_MS)}, such as 8h")
         by_ms = int(counted[1]) * _UNITS_MS[counted[2]]
         self.advanced_ms += by_ms
         if self.advanced_ms > _UNITS_MS["d"]:
-            self.wrong("all advances together make more than a day")
+            self.wrong("the clock advances add up to more than a day")
         return Advance(by_ms)
 
     def act(self, table: Mapping[str, Any]) -> Act:
@@ -435,7 +435,7 @@ class _Reader:
             for name in names:
                 if name not in self.saved:
                     hint = suggestion(name, sorted(self.saved))
-                    self.wrong(f"no step before has saved {{{name}}}", hint, "unknown_name")
+                    self.wrong(f"no earlier step has saved {{{name}}}", hint, "unknown_name")
         elif isinstance(value, list):
             for item in value:
                 self.known_names(item)

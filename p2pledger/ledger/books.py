@@ -59,7 +59,7 @@ class Readable(Protocol):
 
 
 class Row(Protocol):
-    """The form of a table's rows, which the class says itself: those of the market do."""
+    """A row class that declares its own table and encoding, as the market's rows do."""
 
     table: ClassVar[Table]
 
@@ -265,7 +265,7 @@ class Books:
         return ((table, key) for table, journal in self._journal.items() for key in journal)
 
     def mark(self) -> Mark:
-        """What has been written so far, for ``back_to``: due work tries, and takes back what cannot be."""
+        """Return a savepoint for ``back_to``, with which a scheduled task undoes a failed attempt."""
         mark = Mark({table: dict(journal) for table, journal in self._journal.items()})
         mark.told_count = len(self.told)
         return mark

@@ -1,12 +1,12 @@
 """What one block may hold: batches, bytes and work.
 
-Work follows from a batch's bytes (``chain/work.py``), so voters judge it before anything is executed. Three cases
-are left to execution, which refuses with ``block_full`` and leaves no trace:
+Work follows from a batch's bytes (``chain/work.py``), so voters check it before anything is executed. Three cases are
+left to execution, which refuses with ``block_full`` and leaves no trace:
 
 * A batch costs more than any block may. It is older than a vote, or its maker is faulty. It is valid, so a block may
   order it alone, and its clients learn that nothing of it was executed.
 * An operation is *large* in a way that its bytes do not show: it goes through the many legs of an instruction, or the
-  holders of an asset. It uses what due work has left of ``due_per_block``.
+  holders of an asset. It uses what scheduled tasks have left of ``due_per_block``.
 * A simple transaction meets flags, and the block's budget for these is spent (``surcharges.py``).
 
 The same refusal defers transactions while record dates are overdue (``corporate_actions/record_dates.py``), and
@@ -81,7 +81,7 @@ def limits_under(parameters: Parameters, terms: CapacityTerms) -> BlockLimits:
 
 @dataclass(slots=True)
 class DueBudget:
-    """What is left of ``due_per_block`` for large operations. As with due work, the last one may exceed it.
+    """What is left of ``due_per_block`` for large operations. As with scheduled tasks, the last one may exceed it.
 
     The core leaves all of them to the rules in Python, so both count alike.
     """

@@ -1,5 +1,4 @@
-"""A proof that a block is final, checked offline from the genesis alone (simplex;
-docs/reference/protocol/proofs.md).
+"""A proof that a block is final, checked offline from the genesis alone (simplex; docs/reference/protocol/proofs.md).
 
 Whoever has such a file, and knows the genesis of the network, needs no node and no history of blocks:
 
@@ -7,8 +6,9 @@ Whoever has such a file, and knows the genesis of the network, needs no node and
     turn     = [bytes(proof), [bytes(header), ...], bytes(certificate)]
 
 The headers lead from the block in question up to one that the certificate names; a final block makes its ancestors
-final. The certificate is signed by a quorum of the validators of its epoch. Who these are, the *turns* show, one for
-each epoch from 2 on (epochs 0 and 1 have the validators of the genesis):
+final. The certificate is signed by a quorum of the validators of its epoch. These validators are proved by
+*validator-set proofs* (``turn`` in the format), one for each epoch from 2 on (epochs 0 and 1 have the validators of the
+genesis):
 
     epoch      0             1             2             3
     set        genesis       genesis       turn 1        turn 2
@@ -17,19 +17,19 @@ each epoch from 2 on (epochs 0 and 1 have the validators of the genesis):
                              +-- certified by epoch 1    |
                                              +-- state after epoch 1, certified by epoch 2
 
-A turn holds a header of epoch e - 1, final by a certificate of the validators of e - 1, who are known already, and a
-proof of row VALIDATORS[e] under the state root in that header. By then the row cannot change any more: it is written in
-epoch e - 2 or never. If it is absent the set stays. It makes no difference whether the row came from an approval by a
-quorum or from evidence against somebody: both stand in the state that the quorum of e - 1 has signed. Nothing can be
-left out either: an epoch without a turn has no validators, so a set that was replaced cannot pretend that it was not.
+A validator-set proof holds a header of epoch e - 1, final by a certificate of the validators of e - 1, who are known
+already, and a proof of row VALIDATORS[e] under the state root in that header. By then the row cannot change any more:
+it is written in epoch e - 2 or never. If it is absent the set stays. It makes no difference whether the row came from
+an approval by a quorum or from evidence against somebody: both stand in the state that the quorum of e - 1 has signed.
+Nothing can be left out either: an epoch without such a proof has no validators, so a set that was replaced cannot
+pretend that it was not.
 
 A restart that the genesis holds (``primitives/chain/restarts.py``) replaces the validators from its restart block on,
 for the rest of that epoch and all of the next. ``NO_TURN`` may stand for an epoch whose set it fixes. Headers that it
 has abandoned are refused.
 
 What it cannot show: that the keys of old validators were not stolen later. More than two thirds of the keys of a past
-epoch can write another past from there on. Who has been offline for long compares one recent block with somebody
-whom he trusts.
+epoch can write another past from there on. After a long time offline, compare one recent block with a trusted source.
 """
 
 from __future__ import annotations
@@ -123,7 +123,7 @@ NO_TURN: Final = Turn(b"", (), b"")
 
 @dataclass(frozen=True, slots=True)
 class FinalityProof:
-    """The file, as bytes inside bytes; ``check_finality`` judges it."""
+    """The proof file with its parts still encoded. ``check_finality`` verifies it."""
 
     genesis: bytes
     turns: tuple[Turn, ...]
@@ -160,7 +160,10 @@ class Finality:
 
 
 def turn_of(version: core.Version, headers: Sequence[Header], certificate: Certificate) -> Turn:
-    """The turn for the epoch after that of ``headers[0]``. ``version`` is the state after the parent of that block."""
+    """Return the validator-set proof for the epoch after that of ``headers[0]``.
+
+    ``version`` is the state after the parent of that block.
+    """
     proof = proofs.prove(version, Table.VALIDATORS, validators_key(headers[0].epoch + 1))
     return Turn(proof, tuple(header.encode() for header in headers), certificate.encode())
 
@@ -182,7 +185,7 @@ def trusted_hash(trusted: Trusted) -> bytes | None:
 
 
 def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> Genesis:
-    """Return the genesis by which to judge a file that holds ``genesis``. Raises PeerFault ``wrong_genesis``."""
+    """Return the genesis against which to verify a file that holds ``genesis``. Raises PeerFault ``wrong_genesis``."""
     if isinstance(trusted, Genesis) and genesis.hash in trusted.hashes:
         return trusted
     known = trusted_hash(trusted)
@@ -324,7 +327,7 @@ def _certificate(data: bytes, header: Header, genesis: Genesis, sets: ValidatorS
 
 
 def _refuse_repeated_signers(data: bytes) -> None:
-    """A name of its own for a certificate that counts somebody twice; every other form is for ``Certificate``."""
+    """Give a repeated signer its own error code. ``Certificate`` reports all other encoding faults."""
     values = decode(data, limit_bytes=_MAX_CERTIFICATE_BYTES, what="certificate")
     rows = values[-1] if type(values) is tuple and values else ()
     signers = [row[0] for row in rows if type(row) is tuple and row] if type(rows) is tuple else []

@@ -6,7 +6,7 @@ of:
 
     movements of its units              in the order in which they were made, each with its transaction
     instructions, offers, payments,     once a block, from the status before it to the one after it, with the last
-    orders of authority and escrows     transaction that changed it
+    regulatory orders and escrows       transaction that changed it
     that concern it
 
 Retirement is no event: nothing happens to a record that leaves the state. Rows of REPLAY are not kept, since the

@@ -8,11 +8,11 @@ The finality proof (``finality.py``) shows that a header is final; the header ca
 parent; and under that root stand, each by a proof of its presence or absence, these rows in this order:
 
     row            says
-    ASSETS         that the asset exists, and whether an order of authority or a stop lies on it
+    ASSETS         that the asset exists, and whether a regulatory order or a stop lies on it
     HOLDINGS       what the account holds: free, and encumbered
     ACCOUNTS       that the account exists, and whether an order lies on it, or others stand behind it (omnibus)
     OWNERS         whose account it is, if it is not a party's own
-    ACCOUNTS       of that owner: whether an order lies on him (the account's own row again where it is its own)
+    ACCOUNTS       of that owner: whether an order lies on it (the account's own row again where it is its own)
     INSTRUMENTS    whether the asset was described, and whether it is a native holding or a mirror of another register
 
 What it shows was true after one block. It is no promise that the units are still there: whoever needs that has them
@@ -57,7 +57,7 @@ _OWNERS: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class HoldingProof:
-    """The file, as bytes inside bytes; ``check_holding`` judges it."""
+    """The proof file with its parts still encoded. ``check_holding`` verifies it."""
 
     finality: bytes
     account: bytes
@@ -100,7 +100,7 @@ class ProvedHolding:
     """Why nothing of it is unencumbered, whatever the free part is; empty is how it should be."""
 
     def is_unencumbered(self, amount: int) -> bool:
-        """Whether this amount is free of everything: of locks and reservations, and of orders of authority."""
+        """Whether this amount is free of all locks, reservations and regulatory orders."""
         return not self.obstacles and 0 < amount <= self.free
 
     def why_not(self, amount: int) -> str:

@@ -4,10 +4,10 @@ Table PARAMETERS after block H governs block H + 1. It begins as a copy of the g
 are absent until they are voted, so the genesis keeps its format.
 
 The limits of a transaction and of a batch never change. A batch is checked before anybody knows which block will order
-it, by nodes at different heights, and whoever sends a bad one is blamed: all must judge it alike, for ever. Nor do the
-parameters change by which heights, slots and proofs are read.
+it, by nodes at different heights, and whoever sends a bad one is blamed: all must reach the same verdict, for ever. Nor
+do the parameters change by which heights, slots and proofs are read.
 
-A change is judged only by the conditions that it touches: a genesis may be bolder than a vote.
+A change is validated only against the conditions that it touches: a genesis may be bolder than a vote.
 """
 
 from __future__ import annotations
@@ -164,9 +164,10 @@ def _split(values: Mapping[str, int]) -> tuple[Parameters, CapacityTerms]:
 
 
 def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, int]) -> None:
-    """Writes new values, which govern the next block. They are judged together, and all are written or none.
+    """Write new values, which govern the next block. They are validated together, and all are written or none.
 
-    Refused ``bad_parameter`` for what is unknown or fixed, and for what could halt the chain or lock everybody out.
+    Refuses ``bad_parameter`` for an unknown or fixed parameter, and for a value that could halt the chain or lock
+    everybody out.
     """
     for name, value in sorted(changes.items()):
         if why := _objection(name, value, place):

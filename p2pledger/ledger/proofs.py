@@ -43,10 +43,10 @@ def shown_by(data: bytes) -> tuple[int, bytes, bytes]:
 
 
 def verify(root: bytes, data: bytes) -> tuple[int, bytes, bytes | None]:
-    """(table, key, row) that an encoded proof shows under a state root; the row is None where it shows absence.
+    """Return the (table, key, row) that an encoded proof shows under a state root. The row is None for absence.
 
-    PeerFault ``malformed``, ``too_large`` or ``unknown_version`` for bad form, ``bad_proof`` where it shows nothing
-    under this root. The caller must still compare table and key with what it has asked for.
+    Raises PeerFault: ``malformed``, ``too_large`` or ``unknown_version`` for a bad encoding, and ``bad_proof`` if it
+    proves nothing under this root. The caller must still compare the table and key with its request.
     """
     values = decode(data, limit_bytes=MAX_PROOF_BYTES, what="proof")
     fields = Fields(values, what="proof", count=6, version=1)

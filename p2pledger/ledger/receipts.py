@@ -43,7 +43,7 @@ class Receipt:
 
     @classmethod
     def decode(cls, data: bytes) -> Receipt:
-        """PeerFault for bad form."""
+        """Raises PeerFault if it is malformed."""
         values = decode(data, limit_bytes=_MAX_RECEIPT_BYTES, what="receipt")
         fields = Fields(values, what="receipt", count=4, version=1)
         return cls(fields.binary("id", 32), fields.integer("code", most=65535), fields.integer("operation", most=65535))

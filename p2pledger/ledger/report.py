@@ -33,7 +33,7 @@ _WRITTEN: Final = Struct(">IB32s")
 
 @dataclass(frozen=True, slots=True)
 class ReportedMovement:
-    """``transaction``: the index in the block of the transaction that moved the units; None where due work did."""
+    """``transaction`` is the index in the block of the transaction that moved the units; None for a scheduled task."""
 
     transaction: int | None
     movement: Movement

@@ -63,12 +63,12 @@ class BlockContext:
 
 
 class Refused(InvalidInput):
-    """An operation breaks a rule. Caught where the transaction is executed, and told by its receipt.
+    """An operation breaks a rule. The transaction's execution catches it, and its receipt reports it.
 
-    ``rule`` names what stands in the way, where that is more than the operation itself: a permission, an order of
-    authority, the rules about the holders of an asset, a calendar. It goes with the receipt, cut to 64 bytes.
-    ``missing`` says who has too little of what, as (account, asset, needed, there). It is for people who ask later
-    (``overview/shortages.py``), and no part of a receipt.
+    ``rule`` names the obstacle, if it is not the operation's own rule: a permission, a regulatory order, an asset's
+    holder rules or a calendar. It is cut to 64 bytes and stored with the receipt, so its text is part of the protocol.
+    ``missing`` describes a shortage as (account, asset, needed, available). It serves later queries
+    (``overview/shortages.py``), and is not part of the receipt.
     """
 
     def __init__(self, reason: Reason, rule: str = "", missing: tuple[bytes, bytes, int, int] | None = None) -> None:
@@ -93,7 +93,7 @@ class Rule(Protocol[OperationT]):
 
 
 def require_account(books: Books, account: bytes) -> Account:
-    """The account, ``unknown_account`` otherwise. What its flags forbid is the guards' to judge."""
+    """Return the account, or refuse with ``unknown_account``. The guards check its flags."""
     row = books.account(account)
     if row is None:
         raise Refused(Reason.UNKNOWN_ACCOUNT)
@@ -101,7 +101,7 @@ def require_account(books: Books, account: bytes) -> Account:
 
 
 def require_asset(books: Books, asset: bytes) -> Asset:
-    """The asset, ``unknown_asset`` otherwise. What its flags forbid is the guards' to judge."""
+    """Return the asset, or refuse with ``unknown_asset``. The guards check its flags."""
     row = books.asset(asset)
     if row is None:
         raise Refused(Reason.UNKNOWN_ASSET)

@@ -7,8 +7,8 @@ A version comes into force with the first block of an epoch, and stays until a g
                                        one, but never less than its parent
 
 Activations stand in table RULES, where ``ActivateRules`` writes them. Version 1 does not know that operation: the way
-out of it is a signed file that each node reads. Its approvals are judged by the validators of the epoch that ends, so
-that all who have the file judge alike, whenever they read it.
+out of it is a signed file that each node reads. Its approvals are checked against the validators of the epoch that
+ends, so that all who have the file reach the same verdict, whenever they read it.
 
 Every header carries its version (``protocol_version``). Whoever replays or checks a chain reads it there.
 """

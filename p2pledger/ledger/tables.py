@@ -1,4 +1,4 @@
-"""The tables of the state: their numbers, the form of their keys, and their rows (docs/reference/protocol/state.md).
+"""The tables of the state: their numbers, the layout of their keys, and their rows (docs/reference/protocol/state.md).
 
 A row is a canonical MessagePack array of its version and its fields. Rows are read from the node's own state only: the
 core wrote them, or a certified root vouches for them. One that cannot be read is therefore no peer's fault but a broken
@@ -153,10 +153,10 @@ NOBODY: Final = bytes(32)
 
 
 class AccountFlag(IntFlag):
-    """Why a guard of the market judges the movements of an account (``market/move.py``), which the bulk path leaves."""
+    """Why a guard must check an account's movements (``market/move.py``). The bulk path skips flagged accounts."""
 
     ORDERED = 1
-    """an order of authority reaches it"""
+    """a regulatory order covers it"""
     OMNIBUS = 2
     """it holds for beneficiaries, of whom the ledger keeps the shares"""
     TRUST_LIMITED = 4
@@ -170,10 +170,10 @@ class AccountFlag(IntFlag):
 
 
 class AssetFlag(IntFlag):
-    """Why guards judge the movements of an asset. The bulk path judges HOLDERS and PERMISSIONED too, and no others."""
+    """Why guards must check an asset's movements. The bulk path itself checks only HOLDERS and PERMISSIONED."""
 
     ORDERED = 1
-    """an order of authority reaches it"""
+    """a regulatory order covers it"""
     INACTIVE = 2
     """described, and not (any more) active"""
     HOLDERS = 4
@@ -185,11 +185,11 @@ class AssetFlag(IntFlag):
     QUARANTINED = 32
     """money of a bank that has failed"""
     RECORDED = 64
-    """a record day has ended, and not all of its holders are written down yet"""
+    """a record date has ended, and not all of its holders are recorded yet"""
     CLAIMS = 128
     """some trades of it may bring market claims. No guard asks for it: it leaves bulk settlement the others"""
     MATURED = 256
-    """the record day of its redemption has ended: no units enter or leave its register"""
+    """the record date of its redemption has ended: no units enter or leave its register"""
     COUNTING = 512
     """it has just got holder rules, and not all of its holders are counted yet"""
 

@@ -6,14 +6,14 @@ happen to a transaction is said in ``_execute_one``, rule by rule as in docs/ref
     1. it is valid neither for a height that has passed nor for one too far ahead,
     2. it was not executed before,
     3. the fee is not above what the payer allows,
-    4. everybody has signed who must, here or on a posted draft, judged on the state before it,
+    4. everybody has signed who must, here or on a posted draft, checked against the state before it,
        and no expelled member does new business,
     5. the payer has the fee;                                             up to here a refusal leaves no trace,
     6. all of its operations succeed, or none does;                       from here on it is remembered, and paid for.
 
 Before the transactions the engine's own rows are kept (``elections/``), and then what is due is done
-(``market/agenda.py``); after them the proposer of the block gets the fees and the reward, and the
-indexes of the views are updated (``market/features/indexes/``).
+(``market/agenda.py``); after them the proposer of the block gets the fees and the reward, and the indexes of the views
+are updated (``market/features/indexes/``).
 
 Rule by rule in Python is slow. So a block is executed in runs: the core executes transfers, locks, releases, standing
 offers and instructions by the very same rules, those about holders, permissions and calendars included, until it meets
@@ -101,8 +101,8 @@ class Outcome:
 
     ``ids`` holds 32 bytes a transaction and ``codes`` 4 (code, then operation, two bytes each, big-endian), in the
     order of execution over all batches. ``rules`` names what refused a transaction, by its index, where a rule of the
-    market did. ``due`` is what due work came to; where it cost something, the block changed the state even if it has no
-    transaction.
+    market did. ``due`` is the result of the scheduled tasks; if they had any cost, the block changed the state even if
+    it has no transaction.
     """
 
     version: core.Version
@@ -178,7 +178,7 @@ def execute_block(parent: core.Version, batches: Sequence[core.Columns], *, head
 def execute_block_in_python(
     parent: core.Version, batches: Sequence[core.Columns], *, header: Header, spec: Chainspec
 ) -> Outcome:
-    """The same, without the core's bulk path: the second witness, for tests."""
+    """Execute a block without the core's bulk path: the reference implementation for tests."""
     return _execute(parent, batches, header, spec, in_bulk=False)
 
 
@@ -227,7 +227,8 @@ def _execute(
                     if branch.dealings_written:
                         dealings.append((done, branch.dealings_written, branch.dealings_moved))
                 if at < columns.count:
-                    # The core's scan has judged its form already; PeerFault here would mean that two scanners differ.
+                    # The core's scan has validated its encoding already; PeerFault here would mean that two scanners
+                    # differ.
                     known_id = columns.ids[32 * at : 32 * at + 32]
                     signed = SignedTransaction.decode(
                         columns.transaction(at), limit_bytes=limit_bytes, known_id=known_id
@@ -305,7 +306,7 @@ def simulate(
     """The receipt that ``execute_block`` gives this transaction alone in a block of the same version, height and time.
 
     What is due by then is done first, as there; nothing is written. Signatures are not checked here, as in execution:
-    authority is judged by whose signatures are there, so one may ask what would happen if somebody signed. PeerFault
+    authority follows from which signatures are present, so one may ask what would happen if somebody signed. PeerFault
     where bytes are no transaction.
     """
     if not isinstance(signed, SignedTransaction):

@@ -41,7 +41,7 @@ class ValidatorChain:
         return iter(self.changes)
 
     def add(self, turn: Turn) -> None:
-        """Learn the validators of the next epoch. PeerFault unless the turn proves them; then nothing changes."""
+        """Add the next epoch's validators. An invalid validator-set proof raises PeerFault and changes nothing."""
         validators = check_turn(turn, self.genesis, self)
         if validators.members != self.changes[-1].members:
             self.changes.append(validators)

@@ -41,10 +41,11 @@ _PAUSE_S: Final = 0.05
 
 
 class LightClient:
-    """``path`` is the file that keeps what was checked; without one, nothing outlasts the program.
+    """Verifies a node's headers and proofs from the genesis, without executing blocks. It needs a simplex network.
 
-    Each method asks the node of ``client``. PeerFault means that this node has lied, and P2PLedgerError ``node_behind``
-    that it knows less than was seen before. InvalidInput ``wrong_engine`` unless the network runs simplex.
+    Each method queries the node of ``client``. ``path`` is a file that keeps the verified state between runs. PeerFault
+    means that the node has lied, and P2PLedgerError ``node_behind`` that it is behind a height verified earlier. Other
+    engines raise InvalidInput ``wrong_engine``.
     """
 
     def __init__(self, genesis: Genesis, path: str | Path | None = None) -> None:
@@ -56,7 +57,7 @@ class LightClient:
             self._load(self._path)
 
     async def sync(self, client: Client) -> Header:
-        """The newest header that the node can prove final."""
+        """Return the newest header that the node can prove final."""
         async with self._asking:
             final = await in_time(client.final_height())
             for height in range(final, max(0, final - _ATTEMPTS), -1):
@@ -70,7 +71,9 @@ class LightClient:
             return self.newest
 
     async def header(self, client: Client, height: int) -> Finality:
-        """The header of a height, and who signed that it is final. RequestFailed ``pruned`` or ``unknown_height``."""
+        """Return the header at a height and its finality signers. Raises RequestFailed ``pruned`` or
+        ``unknown_height``.
+        """
         if height < 1:
             raise InvalidInput(f"height {height} has no certificate: the first block has height 1", code="usage")
         async with self._asking:
@@ -79,12 +82,12 @@ class LightClient:
             return found
 
     async def row(self, client: Client, table: int, key: bytes) -> tuple[int, bytes | None]:
-        """The height of the newest certified state, and a row in it; None where it is proved to be absent."""
+        """Return the height of the newest certified state and a row of it. The row is None if it is proved absent."""
         finality, [proof] = await self._proofs(client, [(table, key)])
         return finality.header.height - 1, proved_row(finality.header.parent_state_root, proof, (table, key))
 
     async def holding(self, client: Client, account: bytes, asset: bytes) -> ProvedHolding:
-        """What an account holds in the newest certified state. InvalidInput ``unknown_holding``."""
+        """Return an account's holding in the newest certified state. Raises InvalidInput ``unknown_holding``."""
         finality, proofs = await self._proofs(client, rows_to_prove(account, account, asset))
         if (owner := proved_owner(finality.header.parent_state_root, account, proofs)) != account:
             finality, proofs = await self._proofs(client, rows_to_prove(account, owner, asset))
@@ -107,14 +110,14 @@ class LightClient:
 
     def _require_current(self, height: int) -> None:
         if height < self.newest.height:
-            what = f"the node answers for height {height}, and height {self.newest.height} is known to be final"
+            what = f"the node answers for height {height}, but height {self.newest.height} is known to be final"
             raise P2PLedgerError(what, hint="Ask again, or ask another node", code="node_behind")
 
     def _see(self, header: Header) -> None:
         if header.height == self.newest.height and header.id != self.newest.id:
             raise PeerFault(
                 f"two blocks are certified at height {header.height}",
-                why=f"{self.newest.id.hex()} was seen before, and {header.id.hex()} comes here",
+                why=f"{self.newest.id.hex()} was seen earlier, and {header.id.hex()} was received now",
                 code="finality_violated",
             )
         if header.height > self.newest.height:
@@ -151,7 +154,7 @@ class LightClient:
                 changes.append(ValidatorsRow.decode(change.binary("seats")).validators(since))
             self.newest = Header.of(fields.array("header", most=14))
             if genesis.excludes(self.newest):
-                raise PeerFault(f"it has seen block {self.newest.height} final, which a restart has abandoned")
+                raise PeerFault(f"it recorded block {self.newest.height} as final, but a restart has abandoned it")
             for restart in genesis.restarts[genesis.hashes.index(saved) :]:  # They void the sets that were scheduled.
                 epoch = max(1, min(epoch, restart.header.epoch - 1))
             self.validators = ValidatorChain(genesis, [each for each in changes if each.epoch <= epoch], epoch)
@@ -162,7 +165,7 @@ class LightClient:
                 "the light client's state cannot be used",
                 where=str(path),
                 why=getattr(error, "strerror", "") or str(error),
-                hint="Name another file: the client then checks again from the genesis on",
+                hint="Name another file: the client then verifies again from the genesis",
             ) from None
 
 

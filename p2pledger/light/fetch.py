@@ -20,7 +20,7 @@ _T = TypeVar("_T")
 ANSWER_S: Final = 8.0
 """Longest wait for one answer."""
 _TURNS_S: Final = 5.0
-"""Time that a node gets to find a turn which it lacks."""
+"""Time that a node gets to obtain a validator-set proof that it lacks."""
 _PAUSE_S: Final = 0.1
 _MOST_HEADERS: Final = 1_024
 """Blocks above one among which a finalisation is looked for."""
@@ -38,7 +38,7 @@ async def in_time(answer: Awaitable[_T]) -> _T:
 async def fetch_turns(
     client: Client, chain: ValidatorChain, epoch: int, keep: Callable[[Turn], None] = lambda turn: None
 ) -> None:
-    """Extend the chain up to an epoch. ``keep`` gets each turn after its check."""
+    """Extend the chain up to an epoch. ``keep`` gets each validator-set proof after its check."""
     until_s = trio.current_time() + _TURNS_S
     while chain.epoch < epoch:
         try:
@@ -65,7 +65,9 @@ async def fetch_finality(
             answer = await client.block(height + len(headers))
             header = Block.decode(answer.block).header
             if header.height != height + len(headers):
-                raise PeerFault(f"block {header.height} came for height {height + len(headers)}", code="other_block")
+                raise PeerFault(
+                    f"the node sent block {header.height} for height {height + len(headers)}", code="other_block"
+                )
             headers.append(header.encode())
             if answer.finalisation:
                 return header.epoch, answer.finalisation

@@ -61,7 +61,7 @@ class Arrivals:
         numbers = [float(part) for part in found.groups()] if found else []
         if not numbers or max(numbers) <= 0 or (kind != "ramp" and min(numbers) <= 0):
             raise InvalidInput(
-                f"{text!r} is no way to arrive",
+                f"{text!r} is not an arrival pattern",
                 hint="fixed:200, poisson:200, ramp:100-500, burst:200,50 or trace:FILE",
                 code="usage",
             )
@@ -141,10 +141,10 @@ def _moments(path: Path) -> tuple[float, ...]:
                 moment = float(word)
             except ValueError:
                 hint = "One number a line, with a point before its decimals, such as 0.25"
-                what = f"{word!r} is no number of seconds"
+                what = f"{word!r} is not a number of seconds"
                 raise InvalidInput(what, where=where, hint=hint, code="usage") from None
             if not (moments[-1] if moments else 0.0) <= moment < inf:
-                raise InvalidInput("moments must ascend from 0", where=where, code="usage")
+                raise InvalidInput("times must ascend from 0", where=where, code="usage")
             moments.append(moment)
     if not moments:
         raise InvalidInput("the trace is empty", where=str(path), code="usage")

@@ -416,7 +416,7 @@ class AddressBook:
             book._restore(Fields(row, what="entry of an address book", count=9))
         book.anchors = tuple(_endpoint(anchor) for anchor in anchors)
         if book.encode() != data:
-            raise PeerFault("an address book is not in its one form", code="malformed")
+            raise PeerFault("an address book is not canonically encoded", code="malformed")
         return book
 
     def _restore(self, fields: Fields) -> None:
@@ -426,24 +426,24 @@ class AddressBook:
         entry.key = fields.binary("key", most=32)
         is_tried, places = fields.boolean("is_tried"), fields.array("places", most=_MOST_PLACES)
         if endpoint in self._entries or is_tried == bool(places):
-            raise PeerFault("an entry of an address book is in no place, or in two", code="malformed")
+            raise PeerFault("an entry of an address book has no slot, or two", code="malformed")
         self._entries[endpoint] = entry
         if is_tried:
             bucket, place = self._tried_place(endpoint)
             if place in self._tried.get(bucket, {}):
-                raise PeerFault("two entries of an address book are in one place", code="malformed")
+                raise PeerFault("two entries of an address book share a slot", code="malformed")
             self._enter_tried(entry)
         for number in places:
             if not isinstance(number, int) or isinstance(number, bool) or not 0 <= number < MOST_NEW:
-                raise PeerFault("an address book has no such place", code="malformed")
+                raise PeerFault("an address book has no such slot", code="malformed")
             at = divmod(number, BUCKET_SIZE)
             if at[1] in self._new.get(at[0], {}):
-                raise PeerFault("two entries of an address book are in one place", code="malformed")
+                raise PeerFault("two entries of an address book share a slot", code="malformed")
             self._enter_new(entry, at)
 
 
 def _endpoint(data: bytes) -> Endpoint:
     endpoint = Endpoint.decode(data)
     if endpoint is None:
-        raise PeerFault("an address book has an address that nobody can be called at", code="malformed")
+        raise PeerFault("an address book has an address that cannot be dialled", code="malformed")
     return endpoint

@@ -1,9 +1,9 @@
 """Fetching a branch: a block whose ancestors are not known, and they, back to one that is.
 
 A branch comes from above, newest first, in pieces; each block in it is named by the one before, so nobody can slip in
-another. It is only of use from its lowest block upwards, and so it is gathered whole before anything of it is judged.
-One branch at a time is fetched from each peer, and at most 2,048 blocks or 8 MiB of it are kept: what is longer than
-that is not caught up with from above, but from below (``sync.py``).
+another. It is only of use from its lowest block upwards, and so it is gathered whole before any of it is validated. One
+branch at a time is fetched from each peer, and at most 2,048 blocks or 8 MiB of it are kept: what is longer than that
+is not caught up with from above, but from below (``sync.py``).
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class Branches:
         """
         blocks = [Block.decode(data) for data in datas]
         if any(upper.header.parent != lower.id for upper, lower in pairwise(blocks)):
-            raise PeerFault("a block of a branch is not the parent of the one before", code="bad_branch")
+            raise PeerFault("a block of a branch is not the parent of the previous one", code="bad_branch")
         if blocks and blocks[0].id not in self._asked.get(key, ()):
             raise PeerFault("a branch does not begin with a block that was asked for", code="bad_branch")
         download, overdue = self._downloads.get(key), self._overdue.get(key)

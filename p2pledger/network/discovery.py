@@ -174,7 +174,7 @@ class Discovery:
         if known is None:
             return
         if known.asked_ms < 0 or now_ms - known.asked_ms > _ANSWER_WITHIN_MS:
-            raise PeerFault("addresses came that nobody has asked for", code="unasked")
+            raise PeerFault("the peer sent unrequested addresses", code="unasked")
         known.asked_ms = -1
         endpoints = [Endpoint.decode(data) for data in message.addresses]
         source = known.endpoint

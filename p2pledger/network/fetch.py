@@ -3,7 +3,7 @@
 Each wanted item is asked of one peer at a time: first of those that surely have it (the hints), then of all others in
 turn. An answer, a *missing* or a silence of ``_PATIENCE_MS`` moves on to the next. When all have been asked in vain
 more than once there is a pause, twice as long each time: perhaps nobody has it, because whoever named it keeps it.
-Nothing is asked twice at once, and after many turns an item is forgotten: whoever still needs it wants it again.
+Nothing is asked twice at once, and after many attempts an item is forgotten: whoever still needs it wants it again.
 Hashes name what they ask for, so a wrong answer cannot be taken for it.
 """
 
@@ -40,7 +40,7 @@ class _Wanted:
     round: int = 0
     """How often everybody has been asked in vain."""
     rested: int = 0
-    """The turn before which the last pause was made."""
+    """The attempt before which the last pause was made."""
 
 
 class Fetcher:
@@ -51,7 +51,7 @@ class Fetcher:
         self._is_needed = is_needed
         self._wanted: dict[bytes, _Wanted] = {}
         self.given_up = 0
-        """Items that were forgotten: too many are wanted, or nobody has sent them in many turns."""
+        """Items that were forgotten: too many are wanted, or nobody has sent them in many attempts."""
 
     def __len__(self) -> int:
         return len(self._wanted)
@@ -69,7 +69,7 @@ class Fetcher:
             if item in self._wanted:
                 continue
             if len(self._wanted) >= _MOST_WANTED:
-                # The oldest may be a villain's invention; if it is not, it will be wanted again.
+                # A Byzantine node may have invented the oldest; if not, it will be requested again.
                 del self._wanted[next(iter(self._wanted))]
                 self.given_up += 1
             self._wanted[item] = _Wanted(hints)
@@ -79,7 +79,7 @@ class Fetcher:
         return self._wanted.pop(item, None) is not None
 
     def missing_at(self, peer: bytes, items: Iterable[bytes]) -> None:
-        """The peer says that it has not got them: the next one's turn, at once."""
+        """The peer reports that it lacks them, so ask the next peer at once."""
         for item in items:
             wanted = self._wanted.get(item)
             if wanted is not None and wanted.asked == peer:

@@ -3,8 +3,8 @@
 * **Blocks.** A node that is behind and gets no further asks its peers from which height on they keep blocks. Those that
   have pruned the next block are not asked for it again. If all have, the node says so, and stops with
   ``blocks_pruned``. One liar cannot stop a node that has taken part: more than f of the validators must be ahead.
-* **Turns.** A node that has caught up may have passed an epoch without seeing one of its finalisations. It asks its
-  peers for that turn, one after the other, and checks what comes.
+* **Validator-set proofs.** A node that has caught up may have passed an epoch without seeing one of its finalisations.
+  It asks its peers for that epoch's proof, one after the other, and checks what comes.
 
 Both use queries. Older programs answer a query that they do not know with a code, and keep the session.
 """
@@ -45,7 +45,7 @@ class Gaps:
         self._height = 0
         self._hopeless = 0
         self._asked_for_turns: set[tuple[int, int]] = set()
-        """(session, epoch) of the questions for the turn that is missing."""
+        """(session, epoch) of the requests for the missing validator-set proof."""
 
     def look(self) -> None:
         host = self._host
@@ -62,9 +62,9 @@ class Gaps:
         self._height = height
 
     def take(self, session: PeerSession, answer: Answer) -> None:
-        """PeerFault for an answer that nobody has asked for, and for a turn that proves nothing."""
+        """Raises PeerFault for an unrequested answer, and for an invalid validator-set proof."""
         if answer.request not in session.questions:
-            raise PeerFault("an answer came that nobody has asked for", code="wrong_role")
+            raise PeerFault("the peer sent an unrequested answer", code="wrong_role")
         session.questions.remove(answer.request)
         if answer.code:
             return
@@ -84,7 +84,7 @@ class Gaps:
             self._host.send(session, query)
 
     def _ask_for_turns(self) -> bool:
-        """Each session is asked once for a turn. True if one was left to ask."""
+        """Ask each session once for a validator-set proof. Return whether one was left to ask."""
         epoch = self._node.retention.proved_epoch + 1
         if epoch > self._node.final_block.header.epoch:
             return False

@@ -114,7 +114,7 @@ def decode_handshake(payload: bytes) -> Hello | Accept | Refuse:
     values = decode(payload, limit_bytes=HANDSHAKE_LIMIT_BYTES, what="handshake")
     kind = values[0] if type(values) is tuple and values else None
     if type(kind) is not int or kind not in (1, 2, 3):
-        raise PeerFault("the frame is no part of a handshake", code="malformed")
+        raise PeerFault("the frame is not part of a handshake", code="malformed")
     if kind == 1:
         fields = Fields(values, what="hello", count=8, version=1)
         versions = fields.array("wire_versions", most=_MAX_WIRE_VERSIONS)
@@ -134,7 +134,7 @@ def decode_handshake(payload: bytes) -> Hello | Accept | Refuse:
     fields = Fields(values, what="refuse", count=3, version=3)
     code, sentence = fields.text("code", most=64), fields.text("sentence", most=_MAX_SENTENCE_BYTES)
     if not _CODE.fullmatch(code):
-        raise PeerFault("the code of refuse is no code", code="malformed")
+        raise PeerFault("the refuse message has an invalid code", code="malformed")
     return Refuse(code, sentence)
 
 
@@ -155,7 +155,7 @@ class LocalEnd:
 
     def __post_init__(self) -> None:
         if len(self.name.encode()) > _MAX_NAME_BYTES:
-            raise InvalidInput(f"name {self.name!r} is too long", why=f"at most {_MAX_NAME_BYTES} bytes are told")
+            raise InvalidInput(f"name {self.name!r} is too long", why=f"at most {_MAX_NAME_BYTES} bytes are allowed")
 
 
 class Handshake:
@@ -243,7 +243,8 @@ class Handshake:
             offered = ", ".join(map(str, hello.wire_versions)) or "none"
             spoken = ", ".join(map(str, WIRE_VERSIONS))
             raise PeerFault(
-                f"no wire version in common: {spoken} is spoken here, offered: {offered}", code="unknown_wire_version"
+                f"no wire version in common: this end supports {spoken}, offered: {offered}",
+                code="unknown_wire_version",
             )
         if hello.network_id != local.genesis_hash[:8]:
             raise PeerFault(
@@ -256,7 +257,7 @@ class Handshake:
             raise PeerFault("both ends have the same node key", code="own_key")
         if self._expected_key is not None and hello.node_key != self._expected_key:
             raise PeerFault(
-                f"the node has key {hello.node_key.hex()}; {self._expected_key.hex()} was called", code="wrong_peer"
+                f"the node has key {hello.node_key.hex()}; {self._expected_key.hex()} was expected", code="wrong_peer"
             )
         # As the other side saw them: its own certificate first.
         message = hello_message(local.genesis_hash, hello.role, self._peer_certificate, self._certificate)

@@ -1,13 +1,13 @@
 """Nodes that follow the heaviest chain: blocks are shown around, and nothing proves a height but the blocks themselves.
 
-* A block is **announced** by its producer, and by everybody whose head it becomes, to those who may not know it. It is
-  its engine that judges it, also if it was here before and had to be let go.
+* A block is **announced** by its producer, and by everybody whose head it becomes, to those who may not know it. Its
+  engine validates it, even if it was received and dropped before.
 * A block whose ancestors are not known is fetched with them, as a **branch** from above, from whoever has shown it
   (``branches.py``). What others follow is looked at once, when the session opens.
 * **How far the others are**: where authorities have seats, as far as more than f of them claim; elsewhere as far as
   anybody claims, until its author was asked for the blocks and did not have them.
 * A node that is far behind asks one peer for a **piece of the chain** after the other, from below (``sync.py``); each
-  block is judged as if it had been announced.
+  block is validated as if it had been announced.
 * A node that starts **looks around** before it makes blocks, or it might make a chain alone.
 
 Clocks differ and memories are short, so a single bad block is no reason to part; who goes on is sent away

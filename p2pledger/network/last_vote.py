@@ -78,7 +78,7 @@ class LastVotes:
     def take(self, session: PeerSession, answer: Answer) -> None:
         """Raises PeerFault for an answer that is malformed or was not asked for. An older program sends a code."""
         if REQUEST not in session.questions:
-            raise PeerFault("an answer came that nobody has asked for", code="wrong_role")
+            raise PeerFault("the peer sent an unrequested answer", code="wrong_role")
         session.questions.remove(REQUEST)
         if not self.is_asking:
             return

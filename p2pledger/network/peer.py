@@ -148,7 +148,7 @@ _FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, Submit, Query
 _SPREAD: Final = (BatchMessage, ProposalMessage, VoteMessage, CertificateMessage)
 """Messages that are relayed where not every two nodes have a session. Announced blocks spread by themselves."""
 _SOMEBODY: Final = bytes(32)
-"""The sender of what was relayed: who passes something on answers for its form only."""
+"""The sender of a relayed payload. A node that relays one vouches only for its encoding."""
 _RELAYED: Final = 0
 """The topic of what is said for the first time."""
 _REPEATS: Final = 255
@@ -208,7 +208,7 @@ class Peer:
         self.is_introduced: Callable[[bytes], bool] = lambda key: False
         """Whether the shell knows a key as that of a validator, while the state here is too old to know it."""
         self._introduced: set[bytes] = set()
-        """Keys that got a session while they were so. The state judges them as soon as it can."""
+        """Keys that got a session while they were so. They are checked against the state as soon as possible."""
         self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
         """Queries about the machine, not the ledger, by kind: the shell answers them."""
         self.now_ms = 0
@@ -276,7 +276,7 @@ class Peer:
         if refusal is not None or not self._admission.is_open:
             return refusal
         if self._conduct.is_shunned(identity.node_key, self.now_ms):
-            return "shunned", "this key has offended too often; it may come back later"
+            return "shunned", "this key is temporarily banned for repeated protocol violations"
         return None
 
     def status(self) -> NodeStatus:
@@ -306,7 +306,7 @@ class Peer:
             offences=self._conduct.offences,
         )
 
-    # --- the one door ---------------------------------------------------------------------------------------------
+    # --- the entry point ------------------------------------------------------------------------------------------
 
     def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]:
         """One event, at one time. The effects are to be obeyed in order.
@@ -406,7 +406,7 @@ class Peer:
         if self._discovery is not None and not session.is_client:
             code = self._discovery.opened(session.key, (event.host, event.port), event.called, self.now_ms)
             if code:
-                self._out.append(Disconnect(session.number, code, "this node wanted to know whether somebody is there"))
+                self._out.append(Disconnect(session.number, code, "this node was only probing the address"))
                 return
         self._open(session, is_dialled=event.is_dialled)
 
@@ -493,9 +493,8 @@ class Peer:
     def _from_relay(self, session: PeerSession, message: Message) -> None:
         """A message of the relay; what it brings is taken as if its author had sent it, but for the blame.
 
-        What is not in order by its form, and a batch that nobody has signed, is passed on to nobody, and who brought it
-        loses score. More can be beyond who passes something on: the validators of an epoch, say, or the transactions of
-        a batch, which are checked later; so nobody is disconnected for it.
+        A malformed payload or an unsigned batch is not forwarded, and its sender loses score. A relaying node cannot check
+        everything, such as the validators of an epoch or a batch's transactions, so nobody is disconnected for it.
         """
         if self._relay is None:
             raise PeerFault("nothing is relayed in this network", code="wrong_role")
@@ -506,7 +505,7 @@ class Peer:
                     raise PeerFault(f"{type(inner).__name__} is not relayed", code="wrong_role")
                 may_pass = self.node.may_pass_on(inner.data) if isinstance(inner, BatchMessage) else True
                 if may_pass is False:
-                    raise PeerFault("what is relayed as a batch is none, or is not signed", code="malformed_batch")
+                    raise PeerFault("a relayed batch is malformed or unsigned", code="malformed_batch")
                 self._from_node(session, inner, _SOMEBODY)
             except PeerFault:
                 self._relay.reject(delivery)
@@ -544,7 +543,7 @@ class Peer:
         for key, message in asks:
             self.send(self.nodes[key], message)
         for key in introduced:
-            self._disconnect(self.nodes[key], "introduced", "this node has found enough others")
+            self._disconnect(self.nodes[key], "introduced", "this node has enough peers")
 
     def _tell_addresses(self, session: PeerSession, port: int) -> None:
         if not self.may_ask(session, 1):
@@ -555,7 +554,7 @@ class Peer:
 
     def _hear_addresses(self, session: PeerSession, message: Addresses) -> None:
         if self._discovery is None:
-            raise PeerFault("addresses came that nobody has asked for", code="unasked")
+            raise PeerFault("the peer sent unrequested addresses", code="unasked")
         self._discovery.answered(session.key, message, self.now_ms)
 
     def _disconnect(self, session: PeerSession, code: str, sentence: str) -> None:
@@ -617,14 +616,14 @@ class Peer:
             self._out.append(Log("error", "question_failed", fields))
         payload = reply.encode()
         if len(payload) > MAX_MESSAGE_BYTES:
-            sentence = "the answer does not fit a message; ask for less at a time"
+            sentence = "the answer does not fit into a message; request less at a time"
             payload = Answer(reply.request, "too_large", (sentence,)).encode()
         self._out.append(Send(session.number, payload, overtakes=overtakes))
 
     def _work_out_answer(self, session: PeerSession, query: Query, finish: Finish) -> None:
         """A question over the whole state is answered in a ``Compute``, one at a time for each client."""
         if session.number in self._asking:
-            self._answer(session, Answer(query.request, "busy", ("your last question of this kind is being answered",)))
+            self._answer(session, Answer(query.request, "busy", ("your previous query of this kind is still running",)))
             return
         self._asking.add(session.number)
         run, cost_us = heavy_answer(query, self.node, session.key, session.identity.name)
@@ -769,7 +768,7 @@ class Peer:
         if points >= LIMIT_POINTS:
             if self._discovery is not None:
                 self._discovery.offended(sender, self.now_ms)
-            self._disconnect(offender, code, "it sent what no honest node sends")
+            self._disconnect(offender, code, "it violated the protocol")
 
     def _set_timer(self) -> None:
         times = [self.node.next_timer_ms, self._beat_at_ms, self._batches.next_due_ms, *self._talk.timers_ms()]

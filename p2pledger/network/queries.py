@@ -178,7 +178,7 @@ def or_failed(query: Query, work: Callable[[], Answer]) -> Answer:
     except Exception as error:
         *_, (frame, line) = walk_tb(error.__traceback__)
         place = f"{frame.f_code.co_filename.rpartition('/')[2]}, line {line}"
-        sentence = f"this node cannot answer, by a fault of its program: {type(error).__name__} in {place}"
+        sentence = f"this node cannot answerbecause of an internal error: {type(error).__name__} in {place}"
         return Answer(query.request, FAILED, (sentence,))
 
 
@@ -196,7 +196,7 @@ def answer(query: Query, node: Node, status: NodeStatus, reader: bytes = b"", se
         if query.kind in _OF_STATES:
             return _about(node, query, reader_of(node, reader, session))
         if query.kind not in _KINDS:
-            raise _NoAnswer("unknown_query", f"there is no query {query.kind!r}; known are: {', '.join(KINDS)}")
+            raise _NoAnswer("unknown_query", f"there is no query {query.kind!r}; the queries are: {', '.join(KINDS)}")
         return _ask(node, query, reader_of(node, reader, session))
 
     return _answered(query, respond)
@@ -337,7 +337,7 @@ def _simulate(node: Node, fields: Fields, reader: Reader) -> answers.SimulationA
     """
     data = fields.binary("transaction")
     if not (reader.reads_all or _is_signed(data, node)):
-        raise reader.refusal("what would become of a transaction that others have not signed")
+        raise reader.refusal("the simulation of a transaction that others have not signed")
     height, time_ms = node.final_height + 1, node.final_block.header.time_ms + 1
     version = node.rules.after(node.chain.root)
     result = simulate(
@@ -401,7 +401,9 @@ def _is_signed(data: bytes, node: Node) -> bool:
 
 def _refuse_private(table: int) -> None:
     if table in _PRIVATE:
-        raise _NoAnswer("not_entitled", f"table {table} is read through the view look_through, by those entitled")
+        raise _NoAnswer(
+            "not_entitled", f"table {table} can be read only through the view look_through, by entitled readers"
+        )
 
 
 def _certified(node: Node) -> tuple[core.Version, int, bytes]:
@@ -468,7 +470,7 @@ def heavy_answer(query: Query, node: Node, reader: bytes, session: str = "") -> 
     scope = reader_of(node, reader, session)
     height, version, root = node.final_height, node.final_version, node.final_outcome.state_root
     if query.kind == "view":
-        # Views say what would be done next, so they judge by the rules of the next block.
+        # Views predict what happens next, so they use the rules of the next block.
         rules = node.rules.after(node.chain.root)
         place = BlockContext(height, node.final_block.header.time_ms, Chainspec.of(node.genesis), rules)
 
@@ -553,7 +555,7 @@ def _index(node: Node, fields: Fields, reader: Reader) -> IndexAnswer:
     """Where to ask about the past."""
     if node.index_port is None:
         raise _NoAnswer(
-            "no_index", "this node keeps no index of the past: ask a node that has one, or start one with --index"
+            "no_index", "this node keeps no history index: ask a node that has one, or start one with --index"
         )
     if not node.index_port:
         raise _NoAnswer("index_starting", "the index of this node is starting: ask again")

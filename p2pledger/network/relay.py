@@ -289,7 +289,7 @@ class Relay:
             case MeshLink(wanted):
                 self._asked_to_link(key, neighbour, wanted)
             case _:
-                raise PeerFault(f"{type(message).__name__} is no message of relaying", code="wrong_role")
+                raise PeerFault(f"{type(message).__name__} is not a relay message", code="wrong_role")
         return []
 
     def accept(self, delivery: Delivery) -> None:

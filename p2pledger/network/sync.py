@@ -4,7 +4,7 @@ There is one outstanding wish at a time, and the next one waits until what came 
 greater final height may be asked; a claim is only words, so:
 
 * Under simplex a piece carries its proof. Who does not answer within two seconds is passed over for the next one.
-* In the chain family nothing proves a height but the blocks themselves, each of which is judged as if it had been
+* In the chain family nothing proves a height but the blocks themselves, each of which is validated as if it had been
   announced. Who was asked and did not bring the node forward within two seconds is not believed any more, until it
   claims something anew. A piece may overlap what is known: the next one then begins behind it.
 """
@@ -57,7 +57,7 @@ def credible_height(validators: Validators, sessions: Mapping[bytes, PeerSession
 def require_linked(blocks: list[Block]) -> None:
     """PeerFault ``bad_chain`` unless each block is the parent of the next one, and there is one."""
     if not blocks or any(later.header.parent != earlier.id for earlier, later in pairwise(blocks)):
-        raise PeerFault("a piece of the chain is not linked", code="bad_chain")
+        raise PeerFault("the blocks of a chain segment are not linked", code="bad_chain")
 
 
 @dataclass(slots=True)

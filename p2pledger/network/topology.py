@@ -108,7 +108,8 @@ class Topology:
         for name in self.nodes:
             if name not in known:
                 raise BadConfiguration(
-                    f"the network manifest names {name!r}, which is no node here", hint=suggestion(name, known)
+                    f"the network manifest names {name!r}, which is not a node of this network",
+                    hint=suggestion(name, known),
                 )
         return self
 
@@ -140,7 +141,7 @@ class Topology:
         return bool(said) and said[-1]
 
     def without_distance(self) -> Topology:
-        """The same with every node next door to every other: no latency, no jitter."""
+        """Return the same topology without latency and jitter."""
         names = [region.name for region in self.regions]
         # Said of every pair, or the built-in table would be asked; then again what else was said of some.
         pairs = tuple(Override(pair, latency_us=0, jitter_us=0) for pair in combinations_with_replacement(names, 2))
@@ -189,7 +190,7 @@ def _topology(values: Mapping[str, Any]) -> Topology:
     for region in regions:
         for node in region.nodes:
             if node in seen:
-                raise BadConfiguration(f"node {node!r} stands in region {seen[node]!r} and in {region.name!r}")
+                raise BadConfiguration(f"node {node!r} is in both region {seen[node]!r} and {region.name!r}")
             if any(node == other.name for other in regions):
                 raise BadConfiguration(f"{node!r} is the name of a node and of a region")
             seen[node] = region.name
@@ -204,14 +205,14 @@ def _topology(values: Mapping[str, Any]) -> Topology:
 
 
 def _check_distances(topology: Topology) -> None:
-    """Every pair of regions has a latency from somewhere: a misspelt region must not be next door by accident."""
+    """Require a latency for every pair of regions, so that a misspelt region does not get none by accident."""
     said = {frozenset(item.between) for item in topology.overrides if item.latency_us is not None}
     for number, one in enumerate(topology.regions):
         for other in topology.regions[number + 1 :]:
             if one_way_ms(one.name, other.name) is None and frozenset((one.name, other.name)) not in said:
                 unknown = one.name if one.name not in REGIONS else other.name
                 raise BadConfiguration(
-                    f"nothing says how far it is from region {one.name!r} to region {other.name!r}",
+                    f"no latency is given from region {one.name!r} to region {other.name!r}",
                     why=f"{unknown!r} is not in the built-in table",
                     hint=f"{suggestion(unknown, list(REGIONS))} Or give latency_ms in [[links]] or [network]",
                 )
@@ -237,12 +238,14 @@ def _override(values: Any, number: int, regions: Sequence[Region]) -> Override:
     known = [region.name for region in regions] + [node for region in regions for node in region.nodes]
     for name in between:
         if regions and name not in known:
-            raise BadConfiguration(f"{place} names {name!r}, no region and no node", hint=suggestion(name, known))
+            raise BadConfiguration(
+                f"{place} names {name!r}, which is neither a region nor a node", hint=suggestion(name, known)
+            )
     kinds = {name in {region.name for region in regions} for name in between}
     if len(kinds) == 2:
         raise BadConfiguration(f"{place} must be between two regions or between two nodes, not {' and '.join(between)}")
     if kinds == {False} and between[0] == between[1]:
-        raise BadConfiguration(f"{place} lies between {between[0]!r} and itself")
+        raise BadConfiguration(f"{place} is between {between[0]!r} and itself")
     return Override(between, **_link_settings(table, place, is_link=True))
 
 

@@ -1,6 +1,6 @@
 """When what happened to which batch and block: rows that a tracing node writes, and what a set of them tells.
 
-A node under trace emits a ``Mark`` for each stage (``node/effects.py``), without a time: clocks are above this floor.
+A node under trace emits a ``Mark`` for each stage (``node/effects.py``), without a time: clocks are above this layer.
 The server writes a line for each, with the time at which it obeyed the mark, by a clock that all processes of one
 machine share (CLOCK_MONOTONIC, microseconds):
 
@@ -78,7 +78,7 @@ def parse_trace(text: str, *, where: str = "") -> Trace:
         case [schema, key, name] if schema == TRACE_SCHEMA:
             pass
         case _:
-            raise BadConfiguration(f"this is not a trace of the form {TRACE_SCHEMA}", where=where, why=head[:80])
+            raise BadConfiguration(f"this is not a trace with schema {TRACE_SCHEMA}", where=where, why=head[:80])
     lines = rest.split("\n")
     moments, is_full = [], False
     for number, line in enumerate(lines[1:-1], 3):

@@ -151,7 +151,7 @@ class VotingTalk(Talk):
                 blocks.extend(closed[0])
                 proved, certificate = len(blocks), closed[1]
             if proved and node.retention.keeps_turns and node.epochs.after(height) > node.epochs.after(height - 1):
-                break  # With a finalisation of each epoch the other node can record its turns, too.
+                break  # With a finalisation of each epoch the other node can record its validator-set proofs, too.
         for count in range(len(blocks), 0, -1) if not proved else ():
             # No block of a whole epoch has a finalisation of its own: only the blocks that closed it prove them.
             height = first + count - 1
@@ -174,21 +174,21 @@ class VotingTalk(Talk):
         restart = self._node.pending_restart
         if certificate is None:
             if not any(blocks[-1].id == each.blocks[0].header.parent for each in self._host.genesis.restarts):
-                raise PeerFault("a piece of the chain has no certificate", code="bad_chain")
+                raise PeerFault("a chain segment has no certificate", code="bad_chain")
             if restart is not None and blocks[-1].height == restart.base_height:
                 self._take_piece(session, blocks, None)
             return
         if certificate.kind is not VoteKind.FINALISE or certificate.block != blocks[-1].id:
-            raise PeerFault("a piece of the chain is not proved by its certificate", code="bad_chain")
+            raise PeerFault("a chain segment is not proved by its certificate", code="bad_chain")
         if any(self._host.genesis.excludes(block.header) for block in blocks):
-            raise PeerFault("a piece of the chain was abandoned by a restart", code="abandoned_block")
+            raise PeerFault("a chain segment was abandoned by a restart", code="abandoned_block")
         if certificate.view // VIEWS_PER_RESTART != self._node.final_block.header.view // VIEWS_PER_RESTART:
-            return  # A restart lies between, so the validators known here cannot judge it.
+            return  # A restart lies between, so the validators known here cannot verify it.
         validators = self._node.validators_of(certificate.epoch)
         if validators is None:
             return  # Of an epoch whose validators are not known here yet: it may be right.
         if not certificate.is_valid(self._host.genesis.network_id, validators):
-            raise PeerFault("the certificate of a piece of the chain is not valid", code="bad_certificate")
+            raise PeerFault("the certificate of a chain segment is not valid", code="bad_certificate")
         # Blocks that close an epoch prove the one below them final, and are no part of the chain themselves.
         blocks = [block for block in blocks if not self._closes(block)]
         if blocks:

@@ -1,4 +1,4 @@
-"""Ledger, engine, mempool, batches and chain behind one door."""
+"""Ledger, engine, mempool, batches and chain behind one entry point."""
 
 from typing import TYPE_CHECKING
 

@@ -1,9 +1,9 @@
 """Batches that are held: checked, on their way to a final block, or just final.
 
-A batch is judged by its bytes and the network's constants alone (``check_batches``), so all nodes judge it alike. Each
-maker has a *lane* with a bounded number of bytes that are not yet final; what exceeds it is not kept, unless a
-certified block names it. In a public network, where anybody may be a maker, strangers share four lanes. Final batches
-stay in memory for some heights, for peers that are a little behind; older ones are read from the archive.
+A batch is validated against its bytes and the network's constants alone (``check_batches``), so all nodes reach the
+same verdict. Each maker has a *lane* with a bounded number of bytes that are not yet final; what exceeds it is not
+kept, unless a certified block names it. In a public network, where anybody may be a maker, strangers share four lanes.
+Final batches stay in memory for some heights, for peers that are a little behind; older ones are read from the archive.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class BadBatch:
 
 
 def likely_digest(data: bytes) -> bytes | None:
-    """The digest of a signed batch that has the right outer form; None where it surely has not.
+    """The digest of a signed batch whose envelope is well-formed; None if it is certainly malformed.
 
     It recognises a batch that is held already; only a scan says whether it is a batch at all. It hashes all of
     ``data``, so callers pass the result on.
@@ -103,9 +103,9 @@ def likely_digest(data: bytes) -> bytes | None:
 
 
 def signed_columns(data: bytes, network_id: bytes, parameters: Parameters) -> core.Columns | None:
-    """A batch that its maker has signed; None if its form is wrong or nobody has.
+    """Scan a batch and verify its maker's signature; None if it is malformed or unsigned.
 
-    Enough to know whom to blame for it. Its transactions are another matter, and cost more.
+    That is enough to assign blame. Checking its transactions is a separate and costlier step.
     """
     if len(data) > parameters.max_batch_bytes:
         return None
@@ -141,7 +141,7 @@ def check_batches(
     may_make: Callable[[bytes, int], bool],
     digests: Sequence[bytes | None] = (),
 ) -> list[core.Columns | BadBatch]:
-    """Form, limits, network, maker and every signature of batches that came together. Pure.
+    """Check the encoding, limits, network, maker and every signature of several batches, without side effects.
 
     All signatures are checked at once, since many cost less than few. ``may_make`` says whether a key may make batches
     in an epoch. ``digests`` holds the ``likely_digest`` of each batch, if the caller has computed them.

@@ -31,7 +31,7 @@ class Entry:
     executing: bool = False
     outcome: Outcome | None = None
     due_height: int = -1
-    """The height of the newest block on its chain that did due work; -1 if none above the start did."""
+    """The height of the newest block on its chain that ran scheduled tasks; -1 if none above the start did."""
     seen_ms: int = 0
     executed_ms: int = 0
     """When this node first had to do with the block, and when it had executed it."""

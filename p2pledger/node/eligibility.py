@@ -58,7 +58,7 @@ def standing_of(genesis: Genesis, version: core.Version, slot: int, stakes: Stak
         case "poa":
             return PoaStanding(poa.authorities(version))
         case _:
-            raise AssertionError(f"no engine of the chain family: {genesis.engine}")
+            raise AssertionError(f"{genesis.engine} is not an engine of the chain family")
 
 
 def _pos(genesis: Genesis, version: core.Version, stakes: StakeFinder) -> PosStanding:

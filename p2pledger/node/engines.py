@@ -64,7 +64,7 @@ def make_chain_engine(
 ) -> ChainEngine:
     """``ask`` gives the standing after an executed block."""
     parameters = genesis.parameters
-    # Turns and stakes are the engine's to judge; in a network that is not public work is for the validators only.
+    # The engine checks slots and stakes. Outside public networks only validators may mine.
     may_search = (
         genesis.engine != "pow"
         or genesis.profile == "public"
@@ -108,4 +108,4 @@ def rule_of(genesis: Genesis) -> Rule:
         case "poa":
             return PoaRule(clock, genesis.validator_set)
         case _:
-            raise AssertionError(f"no engine of the chain family: {genesis.engine}")
+            raise AssertionError(f"{genesis.engine} is not an engine of the chain family")

@@ -1,8 +1,8 @@
 """The two families of consensus, as a node sees them: what it asks, and what they may ask of it.
 
 Either votes make blocks final (``voting.py``), or the heaviest chain is followed until enough stands above a block
-(``heaviest.py``). Everything else of a node is the same for both: it holds batches, builds, judges, executes, and tells
-its clients. Where the two differ the node asks the one that it has:
+(``heaviest.py``). Everything else of a node is the same for both: it holds batches, builds, validates and executes
+blocks, and notifies its clients. Where the two differ the node asks the one that it has:
 
     ============================  ========================================  ==========================================
     question                      votes                                     the heaviest chain
@@ -154,7 +154,7 @@ class Family(Protocol):
         ...
 
     def roots_wait(self) -> bool:
-        """Whether due work was done whose roots are not safe in a block yet: then one more has to come."""
+        """Whether scheduled tasks ran whose roots are not safe in a block yet, so that one more block is needed."""
         ...
 
     def begin_epoch(self) -> bool:

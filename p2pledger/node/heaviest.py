@@ -9,7 +9,7 @@ What follows from that:
 * **Pace.** Slots are the engine's business. When it asks for a block there is no more to wait for; and since nobody
   knows who has the next slot, batches leave as soon as there are any.
 * **Batches.** Nobody certifies a block, so nobody is known to hold what it names, except whoever has shown it. Several
-  blocks get final together, or none, and for each its producer had a turn: so what they name is kept while there is
+  blocks get final together, or none, and for each its producer had a slot: so what they name is kept while there is
   memory, whatever the lane of its maker.
 * **Blame.** A block that turns out not to be executable, although its producer and its content were right, stays as it
   is: nobody can build on it.

@@ -2,7 +2,7 @@
 
 Both ways end in the pool of held batches, from which blocks are made:
 
-1. What clients hand in waits until form and signatures are checked, and then in the mempool. One check at a time goes
+1. A submission waits until its encoding and signatures are checked, and then in the mempool. One check at a time goes
    over everything that waits: under load the checks grow and their overhead does not.
 2. The mempool is cut into batches, as late as they can still get into the next block. An own batch is sent off at once,
    ahead of any ordering, and made durable.
@@ -137,7 +137,7 @@ class Intake:
             self._out.put(Persist((ForgetRecord(abandoned, 0),)))
 
     def adopt(self, parameters: Parameters, limits: BlockLimits) -> None:
-        """Goes by those of the final state. What a batch is judged by is the same in all of them."""
+        """Adopt the final state's parameters. Those that validate batches are the same in every state."""
         self._parameters = self.pool.parameters = parameters
         self._limits = limits
 
@@ -379,7 +379,7 @@ class Intake:
         """A batch from a peer. ``wanted``: it was asked for, because a block names it, so the lane does not matter."""
         digest = digest or likely_digest(data)
         if digest is None:
-            self._out.offend(sender, "malformed_batch", "a batch has not the form of one")
+            self._out.offend(sender, "malformed_batch", "a batch is malformed")
         elif self._family.pending_restart is not None and not wanted:
             pass  # The state here does not know the makers yet.
         elif not self._is_held(digest) and digest not in self._checking and self._is_new(digest, wanted=wanted):

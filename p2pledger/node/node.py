@@ -1,4 +1,4 @@
-"""A node: ledger, consensus, mempool, batches and chain behind one door.
+"""A node: ledger, consensus, mempool, batches and chain behind one entry point.
 
 What happens to a transaction here:
 
@@ -137,7 +137,7 @@ class Node:
         self._attester = Attester(genesis, keypair)
         self._adopt_parameters()
         self._due: tuple[core.Version, int | None] | None = None
-        """When the first due work of which state has to be done."""
+        """A state, and the time of its first scheduled task."""
         self._skipped: SkippedTime | None = None
         self._build: consensus.Build | None = None
         """The block that the engine asked for, and when it did so."""
@@ -633,7 +633,7 @@ class Node:
             self._intake.forget()
 
     def _adopt_parameters(self) -> None:
-        """Pace and pools go by the final state. Each block is built, judged and executed by that of its parent."""
+        """Pace and pools go by the final state. Each block is built, validated and executed by that of its parent."""
         self.parameters = parameters_in_force(self.final_version)
         self._family.adopt(self.parameters)
         self._intake.adopt(self.parameters, block_limits(self.final_version))
@@ -692,7 +692,7 @@ class Node:
                 case consensus.Evidence():
                     self._report(effect)
                 case consensus.Contradiction(first, second):
-                    self.out.put(Halt("finality_violated", f"{_said(first)} and {_said(second)} cannot both be"))
+                    self.out.put(Halt("finality_violated", f"{_said(first)} and {_said(second)} conflict"))
                 case _:
                     self._family.obey(effect)
 
@@ -748,7 +748,7 @@ class Node:
         return time_ms if time_ms is not None and time_ms <= self.out.now_ms else None
 
     def _is_due(self, tip: Entry) -> bool:
-        """Whether a block on this one has due work to do: then it must come, even if it orders nothing."""
+        """Whether a child of this block has scheduled tasks to run, so that it is needed even without batches."""
         due_ms = self._next_due_ms(tip)
         return due_ms is not None and due_ms <= self.out.now_ms
 

@@ -1,6 +1,6 @@
-"""What a node asks for while it works on one input, in the order in which that must be obeyed; and work given out.
+"""The ordered effects that a node produces for one input, and the jobs that it has handed out.
 
-A node and the parts of it put their effects in here, and the door through which the input came hands them over.
+The node and its components add their effects here, and the entry point that received the input returns them.
 """
 
 from __future__ import annotations

@@ -116,7 +116,7 @@ class ProposalCounts:
             self._alive.add((nullify.epoch, nullify.view))
 
     def persisted(self, records: Sequence[Record], view_timeout_ms: int) -> None:
-        """Simplex: judge a view when this node or a quorum gives it up, whichever comes first."""
+        """Simplex: classify a view when this node or a quorum gives it up, whichever comes first."""
         engine = self._family.engine
         if not isinstance(engine, Simplex) or not engine.votes:  # Only voters check proposals.
             return

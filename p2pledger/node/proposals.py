@@ -96,7 +96,7 @@ class Proposals:
         self._parameters = genesis.parameters
         is_open = genesis.engine != "pow" or genesis.profile == "public"
         self._miners = None if is_open else genesis.validator_set
-        """Who may search for work; None where anybody may, or where the engine judges proposers."""
+        """Who may search for work; None where anybody may, or where the engine checks proposers."""
         self._key = key
         self._chain = chain
         self._pool = pool

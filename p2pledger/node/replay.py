@@ -59,7 +59,7 @@ def _compare(block: Block, outcome: Outcome, following: Block) -> None:
     header = following.header
     if header.parent != block.id or (header.parent_state_root, header.parent_receipts_root) != outcome.roots:
         raise NodeStopped(
-            f"executing the stored blocks again gives another state after height {block.height}",
+            f"replaying the stored blocks gives a different state after height {block.height}",
             why=f"root {outcome.state_root.hex()} here, {header.parent_state_root.hex()} in the next header",
             hint="Delete chain.db and snapshots of this node and let it sync again from its peers",
             code="foreign_state_root",
@@ -69,12 +69,12 @@ def _compare(block: Block, outcome: Outcome, following: Block) -> None:
 def _final_block(archive: Archive, height: int) -> Block:
     data = archive.final_block(height)
     if data is None:
-        raise NodeStopped(f"final block {height} is missing in the block log", code="missing_block")
+        raise NodeStopped(f"final block {height} is missing from the block log", code="missing_block")
     return Block.decode(data)
 
 
 def _final_batch(archive: Archive, digest: bytes) -> bytes:
     data = archive.batch(digest)
     if data is None:
-        raise NodeStopped(f"batch {digest.hex()} of a final block is missing in the block log", code="missing_batch")
+        raise NodeStopped(f"batch {digest.hex()} of a final block is missing from the block log", code="missing_batch")
     return data

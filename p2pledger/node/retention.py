@@ -8,7 +8,9 @@ __all__ = ["Retention", "retention_of"]
 
 
 class Retention:
-    """This base is a disk that keeps every block, and neither snapshots nor turns. The server's archive extends it."""
+    """This base is a disk that keeps every block, and neither snapshots nor validator-set proofs. The server's archive
+    extends it.
+    """
 
     keeps_turns = False
 
@@ -24,7 +26,7 @@ class Retention:
 
     @property
     def proved_epoch(self) -> int:
-        """The last epoch up to which no turn is missing."""
+        """The last epoch up to which no validator-set proof is missing."""
         return 1
 
     def is_pruned(self, digest: bytes) -> bool:
@@ -36,11 +38,13 @@ class Retention:
         return None
 
     def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
-        """As ``Node.closing``, for an earlier epoch. Those of epoch 0, which has no turn, are kept only for a while."""
+        """As ``Node.closing``, for an earlier epoch. Those of epoch 0, which has no validator-set proof, are kept only
+        for a while.
+        """
         return None
 
     def want_turns(self) -> None:
-        """Somebody needs turns that are missing: they are worth executing old blocks again."""
+        """A peer needs missing validator-set proofs, so replaying old blocks for them is worthwhile."""
 
     def snapshots(self) -> list[tuple[int, int]]:
         """(height, bytes) of each snapshot, newest first."""

@@ -1,10 +1,10 @@
-"""Which rules version a block has, as a node judges it: when it builds or checks one, and when somebody hands in more.
+"""How a node determines the rules version: when it builds or checks a block, and when a client submits transactions.
 
 The ledger says how a version comes into force (``ledger/rules_in_force.py``). Here it is remembered what the node's
 file says, and for which state an answer holds, since every step asks.
 
-**The file may come late.** Nodes read it at different times, and one that starts again reads it a moment later. So
-the first block of an epoch may always stay with the first version: those who have the file and those who have not could
+**The file may come late.** Nodes read it at different times, and one that starts again reads it a moment later. So the
+first block of an epoch may always stay with the first version: those who have the file and those who have not could
 otherwise refuse each other's blocks, and nothing would get final. One that leaves it gets no vote from who has no file.
 Where nobody votes a refusal is for ever, so there it waits until there is a file here too, or until a quorum of the
 validators has built on it: none of them would do that without the file. So who joins later needs none.
@@ -51,7 +51,7 @@ class Rules:
         self._ahead: tuple[core.Version, tuple[int, int] | None] | None = None
         """For which state it was found which version comes next."""
         self._approved: tuple[int, bool] | None = None
-        """By the validators of which epoch the file was judged, and how."""
+        """The epoch against whose validators the file was checked, and the result."""
         self._warned_of = 0
         self._missed = 0
         """The version that a block had for which this node misses the file."""

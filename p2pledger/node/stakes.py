@@ -6,7 +6,7 @@ one ended, round and round, until as many rows are known as table STAKED counts;
 identifier. A small table is read whole each time. Of very many rows behind one key those with the greatest amounts are
 kept: a dwarf hardly ever wins.
 
-Who may produce is judged by one row and never by this: it is the producer's own memory, and may be incomplete.
+Who may produce is decided by one row, never by this list: it is the producer's own memory, and may be incomplete.
 """
 
 from __future__ import annotations

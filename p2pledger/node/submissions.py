@@ -34,7 +34,7 @@ __all__ = ["NO_RULES", "Desk", "HandedIn", "executed_earlier", "rules_among"]
 
 NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
 _SUBMISSION_BYTES: Final = 64
-"""What a submission, and each transaction in it, counts beside its bytes: also what is empty has to be judged."""
+"""The bytes charged for each submission and transaction beyond its size, since even empty ones are checked."""
 _OF_COPIES: Final = (Reason.DUPLICATE.to_bytes(2, "big"), Reason.BLOCK_FULL.to_bytes(2, "big"))
 """The codes that a copy of an executed transaction can get. A full block does not look for replays."""
 

@@ -22,7 +22,10 @@ __all__ = ["TurnRecorder"]
 
 
 class TurnRecorder:
-    """Uses the first block of an epoch whose finalisation the node holds. Peers give the turns that it misses."""
+    """Records validator-set proofs, each from the epoch's first block whose finalisation the node holds.
+
+    Peers supply the missing ones.
+    """
 
     def __init__(self, archive: Archive, family: Family) -> None:
         self._is_wanted = retention_of(archive).keeps_turns
@@ -32,7 +35,7 @@ class TurnRecorder:
         """The finalisation of the last piece of the chain that a peer has sent."""
 
     def restart_records(self, genesis: Genesis, height: int) -> tuple[TurnRecord, ...]:
-        """Return the placeholders to store with a restart block. A turn that is stored already stays."""
+        """Return the placeholders to store with a restart block. A stored validator-set proof stays."""
         restart = genesis.restart_at(height) if self._is_wanted and genesis.restarts else None
         epochs = () if restart is None else restarted_epochs(restart, genesis)
         return tuple(TurnRecord(epoch, NO_TURN.encode()) for epoch in epochs if epoch > 1)

@@ -172,7 +172,7 @@ class Voting(Family):
     # --- blocks ---------------------------------------------------------------------------------------------------
 
     def came(self, blocks: Sequence[Block], sender: bytes) -> None:
-        """They were asked for. A proposal comes in when the engine has judged it."""
+        """Requested blocks have arrived. A proposal is added after the engine has validated it."""
         self._home.has_news = True
         for block in blocks:
             self._chain.add(block)

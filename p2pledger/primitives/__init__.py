@@ -1,4 +1,4 @@
-"""What all floors share: errors, the canonical codec, keys, types, messages, parameters and genesis."""
+"""Shared by all layers: errors, the canonical codec, keys, types, messages, parameters and genesis."""
 
 from typing import TYPE_CHECKING
 

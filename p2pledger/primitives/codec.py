@@ -90,7 +90,9 @@ class Fields:
             if not values or type(values[0]) is not int:
                 raise PeerFault(f"{what} does not start with its version", code="malformed")
             if values[0] != version:
-                raise PeerFault(f"{what} has version {values[0]}; {version} is known here", code="unknown_version")
+                raise PeerFault(
+                    f"{what} has version {values[0]}; this program supports {version}", code="unknown_version"
+                )
         if len(values) != count:
             raise PeerFault(f"{what} has {len(values)} fields instead of {count}", code="malformed")
         self._values = values

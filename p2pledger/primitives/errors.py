@@ -1,14 +1,14 @@
-"""The one tree of errors.
+"""The exception hierarchy.
 
     P2PLedgerError
-    |-- InvalidInput      you asked for something wrong: a command, a file, a call
+    |-- InvalidInput      an invalid command, file or call
     |   `-- BadConfiguration
-    |-- PeerFault         a peer (or a client) sent something wrong; it is refused and, if it is a peer, let go
-    |-- SignerFailed      an external signer hung, ended, refused or signed wrongly
-    `-- NodeStopped       this node cannot keep its promises any more (a broken disk, a foreign state root)
+    |-- PeerFault         a peer or client sent invalid data; it is refused, and a peer is disconnected
+    |-- SignerFailed      an external signer hung, exited, refused or signed wrongly
+    `-- NodeStopped       this node cannot continue safely (a broken disk, a diverging state root)
 
-Each error carries a stable ``code`` and says what happened, where, why, and what to do next. A broken invariant of
-the program itself is none of these: it is an ``assert``, stays on, and stops the node.
+Each error carries a stable ``code`` and says what happened, where, why, and what to do next. A broken internal
+invariant is an ``assert`` instead, which stays enabled and stops the node.
 """
 
 from __future__ import annotations
@@ -45,21 +45,21 @@ class P2PLedgerError(Exception):
 
 
 class InvalidInput(P2PLedgerError):
-    """The caller asked for something that cannot be done as it was asked."""
+    """The caller's request is not valid."""
 
     code = "invalid_input"
     exit_code = 2
 
 
 class BadConfiguration(InvalidInput):
-    """A genesis, a key file or a setting does not make sense."""
+    """A genesis, key file or setting is not valid."""
 
     code = "bad_configuration"
     exit_code = 3
 
 
 class PeerFault(P2PLedgerError):
-    """Bytes from outside break a rule. The code says which."""
+    """Data from a peer or client breaks a protocol rule, which the code names."""
 
     code = "peer_fault"
 
@@ -71,6 +71,6 @@ class SignerFailed(P2PLedgerError):
 
 
 class NodeStopped(P2PLedgerError):
-    """The node stopped because going on could break a promise."""
+    """The node stopped because it could not continue safely."""
 
     code = "node_stopped"

@@ -16,14 +16,14 @@ __all__ = ["Keypair", "verify"]
 
 @dataclass(frozen=True, slots=True)
 class Keypair:
-    """A signing key and its public key (32 bytes). Made from a 32-byte secret seed; equal seeds give equal keys."""
+    """An Ed25519 signing key and its public key (32 bytes), derived deterministically from a 32-byte secret seed."""
 
     public_key: bytes
     _secret: bytes = field(repr=False, compare=False)
 
     @classmethod
     def from_seed(cls, seed: bytes) -> Keypair:
-        """ValueError unless ``seed`` has 32 bytes."""
+        """Derive a key pair. Raises ValueError unless ``seed`` has 32 bytes."""
         if len(seed) != 32:
             raise ValueError(f"seed must have 32 bytes, not {len(seed)}")
         public_key, secret = crypto_sign_seed_keypair(seed)
@@ -39,15 +39,15 @@ class Keypair:
         return crypto_sign(message, self._secret)[:64]
 
     def sign_transaction(self, message: bytes, body: bytes) -> bytes:
-        """The same for a transaction's message, which is a hash. An external signer is shown the ``body`` too."""
+        """Sign a transaction's message, which is a hash. An external signer also receives the ``body``."""
         return self.sign(message)
 
     def unlock(self) -> None:
-        """Asks for the passphrase or starts the signer, if this key has one, so that signing need not."""
+        """Ask for the passphrase or start the external signer now, rather than at the first signature."""
 
     @property
     def is_external(self) -> bool:
-        """Whether another program signs, which may take long."""
+        """Whether an external program signs, which may be slow."""
         return False
 
 

@@ -49,7 +49,7 @@ def register_code(text: str) -> bytes:
 
 
 def asset_id(text: str) -> bytes:
-    """16 bytes of a name such as ``DE0005140008@CSDC`` or ``CNY@ICBC``. InvalidInput for anything else."""
+    """Return the 16-byte identifier of an asset such as ``CNY@ICBC``. Raises InvalidInput for an invalid name."""
     instrument, at, register = text.partition("@")
     if not at or not _INSTRUMENT.fullmatch(instrument):
         raise InvalidInput(

@@ -30,11 +30,11 @@ class Policy:
         try:
             return cls.decode(policy.values())
         except PeerFault as fault:
-            raise InvalidInput("this policy is not possible", why=str(fault), code="bad_policy") from None
+            raise InvalidInput("this policy is not valid", why=str(fault), code="bad_policy") from None
 
     @classmethod
     def decode(cls, values: Value) -> Policy:
-        """The policy of a decoded array. PeerFault ``malformed`` unless its form is right."""
+        """Read a policy from a decoded array. Raises PeerFault ``malformed``."""
         fields = Fields(values, what="policy", count=3)
         threshold = fields.integer("threshold")
         rows = fields.array("keys", most=MAX_POLICY_KEYS)

@@ -1,6 +1,6 @@
 """Proves that a store needs no block below a snapshot, its *anchor*. Pruning and ``verify`` both rest on this.
 
-    the genesis  ->  turns  ->  a finalisation  ->  the header above the anchor  ->  the root of the snapshot on disk
+    the genesis  ->  validator-set proofs  ->  a finalisation  ->  the header above the anchor  ->  the snapshot's root
 
 Every failure is a PeerFault or DamagedStore that says which link is broken.
 """
@@ -42,7 +42,7 @@ def scanned(genesis: Genesis, digest: bytes, data: bytes | None) -> core.Columns
     except core.MalformedBytes:
         raise PeerFault(f"batch {digest.hex()} is missing or malformed", code="bad_batch") from None
     if columns.digest != digest:
-        raise PeerFault(f"another batch stands for {digest.hex()}", code="bad_batch")
+        raise PeerFault(f"a different batch is stored under {digest.hex()}", code="bad_batch")
     return columns
 
 

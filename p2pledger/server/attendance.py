@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Attendance:
-    """The turns of one validator, by outcome. ``name`` is the beginning of the key where the node knows none."""
+    """The leader slots of one validator, by outcome. ``name`` is the beginning of the key where the node knows none."""
 
     name: str
     key: bytes

@@ -160,7 +160,7 @@ class ServerConfig:
         if not self.name or len(self.name.encode()) > 64:
             raise BadConfiguration(f"name {self.name!r} must have 1 to 64 bytes")
         if re.search(r"[\x00-\x1f\x7f-\x9f]", self.name):
-            raise BadConfiguration(f"name {self.name!r} holds a character that cannot be seen")
+            raise BadConfiguration(f"name {self.name!r} contains an invisible character")
         for what, port, least in (
             ("listen_port", self.listen_port, 0),
             ("index_port", self.index_port, 0),
@@ -183,7 +183,7 @@ class ServerConfig:
         if not 0 <= self.degree <= 64 or self.degree == 1:
             raise BadConfiguration(f"degree must be 0, or 2 to 64, not {self.degree}")
         if self.seeds is not None and not self.degree:
-            raise BadConfiguration("seeds need a degree", hint="It says with how many nodes there are to be sessions")
+            raise BadConfiguration("seeds need a degree", hint="The degree is the number of peers to connect to")
         for name, (least, most) in _CEILINGS.items():
             if not least <= getattr(self, name) <= most:
                 raise BadConfiguration(f"{name} must be {least} to {most}, not {getattr(self, name)}")
@@ -387,7 +387,7 @@ def load_keypair(directory: Path) -> Keypair:
     values = _load_json(path, "node key")
     if stat.S_IMODE(path.stat().st_mode) & 0o077:
         raise BadConfiguration(
-            "the node key can be read by others", where=str(path), hint=f"Close it with: chmod 600 {path}"
+            "the node key can be read by others", where=str(path), hint=f"Restrict it with: chmod 600 {path}"
         )
     if values.get("schema") == PROTECTED_SCHEMA:
         return protected_key(values, path)

@@ -73,10 +73,10 @@ class Contact:
         except BadConfiguration as error:
             raise PeerFault(error.what, code="malformed") from None
         if not name.strip() or not name.isprintable():
-            raise PeerFault("the name of a contact cannot be shown", code="malformed")
+            raise PeerFault("the name of a contact is not printable", code="malformed")
         region, time_ms = row.text("region", most=64), row.integer("time_ms")
         if not region.isprintable():
-            raise PeerFault("the region of a contact cannot be shown", code="malformed")
+            raise PeerFault("the region of a contact is not printable", code="malformed")
         return cls(key, name, host, port, region, time_ms, row.binary("signature", 64))
 
     def _message(self, network_id: bytes) -> bytes:

@@ -150,7 +150,7 @@ class _OrderedNode:
     async def _obey(self, line: bytes) -> None:
         order: Any = parse_json(line)
         if not isinstance(order, dict):
-            raise ValueError("an order is a JSON object")
+            raise ValueError("a command must be a JSON object")
         server = self._server
         if server is None:
             if "open" in order:

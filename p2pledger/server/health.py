@@ -58,7 +58,7 @@ class Health:
 
 
 class Monitor:
-    """Judges one node when asked. ``least_height``: how far the network is known to be."""
+    """Reports one node's health on request. ``least_height`` is a height that the network is known to have reached."""
 
     def __init__(
         self,
@@ -135,7 +135,10 @@ class Monitor:
         if genesis.engine not in AGREEING or self._config.degree:  # Its neighbours do not stand for a quorum.
             is_enough = is_enough and silence.reason in ("", "behind")
         if not is_alone and not (heard and is_enough):
-            return "connecting", f"it hears too few validators; missing: {', '.join(unheard) or 'recent producers'}"
+            return (
+                "connecting",
+                f"it hears from too few validators; missing: {', '.join(unheard) or 'recent producers'}",
+            )
         self._has_caught_up = True
         parameters = node.parameters
         usual_ms = parameters.view_timeout_cap_ms
@@ -146,7 +149,7 @@ class Monitor:
         if silence.reason == "behind" and not silence.has_new_session:
             return "catching_up", f"a quorum knows of blocks above height {height:,} that are not final here"
         if self._config.read_only:
-            return "following", "it checks every block, takes no submission and never votes"
+            return "following", "it checks every block, accepts no submissions and never votes"
         if genesis.engine in AGREEING and not has_seat:
             before = node.validators_of(max(0, node.validators.epoch - 1))
             if before is not None and before.signer_of(key) is not None:

@@ -79,28 +79,36 @@ def exposition(sample: Sample) -> str:
     add("node_info", "Name, network and engine of the node.", {who: 1})
     add("healthy", _HEALTHY_HELP, int(health.is_healthy))
     add("safety_stop", _STOP_HELP, 0)
-    add("state", "1 for the state that it is in.", {_labels(state=one): int(one == health.state) for one in STATES})
+    add("state", "1 for the node's current state.", {_labels(state=one): int(one == health.state) for one in STATES})
     add("final_height", "Height of its newest final block.", health.height)
     add("network_height", "Final height that the other validators claim.", health.network_height)
-    add("final_block_timestamp_seconds", "Time of that block. An idle network makes none.", header.time_ms / 1_000)
+    add(
+        "final_block_timestamp_seconds",
+        "Time of the newest final block. An idle network makes no blocks.",
+        header.time_ms / 1_000,
+    )
     add("view", "View or slot of the engine.", status.view)
     add("epoch", "Present epoch.", health.epoch)
     add("rules_version", "Rules version of its newest final block.", header.protocol_version)
     add("validators", "Validators of this epoch.", health.validators)
     add("validators_unheard", "Other validators that are not connected, or silent.", len(health.unheard))
-    add("validator_unheard", "1 for each of them.", {_labels(validator=name): 1 for name in health.unheard})
+    add(
+        "validator_unheard",
+        "1 for each validator that is not connected, or silent.",
+        {_labels(validator=name): 1 for name in health.unheard},
+    )
     turns = {
         _labels(validator=line.name, key=line.key.hex()[:16], outcome=outcome): getattr(line, outcome)
         for line in sample.attendance
         for outcome in OUTCOMES
     }
-    add("proposals_total", "Turns of each validator by outcome, as this node saw them.", turns)
+    add("proposals_total", "Leader slots of each validator by outcome, as this node saw them.", turns)
     if sample.scrubbed is not None:
         scrubbed, kinds = sample.scrubbed, [damage.kind for damage in sample.scrubbed.findings]
         damaged = {_labels(kind=kind): kinds.count(kind) for kind in ("block", "snapshot")}
         add("damaged", "Damaged blocks and snapshots on its disk; 64 at most.", damaged)
         first = min((damage.height for damage in scrubbed.findings), default=0)
-        add("first_damaged_height", "Lowest height among them, or 0.", first)
+        add("first_damaged_height", "Lowest height of the damaged blocks and snapshots, or 0.", first)
         add("scrub_height", "Next block of the check for damage; 0 between passes.", scrubbed.next_height)
         add("scrub_timestamp_seconds", "End of the last full check for damage, or 0.", scrubbed.passed_s)
     if sample.index_height is not None:
@@ -117,7 +125,7 @@ def exposition(sample: Sample) -> str:
     add("dropped_frames_total", "Frames dropped because a queue was full.", stats.dropped_frames)
     add("faults_contained_total", "Transactions and tasks undone by a fault in a rule.", sample.faults_contained)
     add("has_parked_tasks", "1 while a scheduled task is parked after a fault.", int(sample.has_parked_tasks))
-    add("peer_offences_total", "Messages that no honest node sends.", status.offences)
+    add("peer_offences_total", "Messages that violate the protocol.", status.offences)
     add("received_bytes_total", "Bytes received in sessions.", stats.bytes_in)
     add("sent_bytes_total", "Bytes sent in sessions.", stats.bytes_out)
     add("commits_total", "Groups of records synced to the disk.", stats.commits)
@@ -125,7 +133,11 @@ def exposition(sample: Sample) -> str:
     add("log_lines_total", "Warnings and errors logged.", levels)
     sizes = {_table_labels(size): size for size in sample.tables}
     add("state_rows", "Rows of the state.", {labels: size.rows for labels, size in sizes.items()})
-    add("state_bytes", "Bytes of their keys and values.", {labels: size.size_bytes for labels, size in sizes.items()})
+    add(
+        "state_bytes",
+        "Bytes of the state's keys and values.",
+        {labels: size.size_bytes for labels, size in sizes.items()},
+    )
     free_bytes, limit_bytes = memory()
     add("memory_free_bytes", "Memory left on the machine or in the node's control group.", free_bytes)
     add("memory_limit_bytes", "Memory of the machine, or the limit of the control group.", limit_bytes)
@@ -216,7 +228,7 @@ async def _answer(
         connection.receive_data(await stream.receive_some(_MOST_REQUEST_BYTES))
     if not isinstance(request, h11.Request):
         return
-    code, kind, text = 404, "text/plain", "There are /health and /metrics.\n"
+    code, kind, text = 404, "text/plain", "The endpoints are /health and /metrics.\n"
     path = request.target.partition(b"?")[0]
     if request.method not in (b"GET", b"HEAD"):
         code = 405

@@ -88,8 +88,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m p2pledger.server", description="Run one node.")
     parser.add_argument("directory", type=Path, help="the directory of the node")
     parser.add_argument("--ready-fd", type=int, help="a descriptor to report to, one JSON object a line")
-    parser.add_argument("--control-fd", type=int, help="a descriptor to take orders from; its end ends the node")
-    parser.add_argument("--index", action="store_true", help="keep an index of the past beside it, from now on")
+    parser.add_argument("--control-fd", type=int, help="a descriptor to read commands from; closing it stops the node")
+    parser.add_argument("--index", action="store_true", help="keep a history index beside the node, from now on")
     options = parser.parse_args(arguments)
     reporter = Reporter(options.ready_fd)
     try:

@@ -124,7 +124,7 @@ class Pruner:
             return 0
 
     def rebuild_turns(self) -> None:
-        """Execute an archive's blocks again for the turns that it lacks: older programs did not record them."""
+        """Replay an archive's blocks for missing validator-set proofs, which older programs did not record."""
         store, genesis = self._store, self._genesis
         if self._has_rebuilt or store.first_height > 1 or not store.final_height:
             return

@@ -1,4 +1,4 @@
-"""The server's archive, with what pruning and state sync need: where it begins, its turns and its snapshots."""
+"""The server's archive as pruning and state sync need it: its first height, validator-set proofs and snapshots."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class RetainingArchive(StoreArchive, Retention):
         return (blocks[::-1], certificate.data) if wanted == last.id else self._closing_in_turn(header)
 
     def _closing_in_turn(self, last: Header) -> tuple[list[bytes], bytes] | None:
-        """Closing blocks are cleaned away. But they are empty, and a turn that rests on them keeps their headers."""
+        """Closing blocks get deleted, but they are empty, and a validator-set proof keeps the headers that it needs."""
         data = self.turn(last.epoch + 1)
         if data is None:
             return None

@@ -56,9 +56,9 @@ def read_proposal(path: Path, schema: str, make: Callable[[Any], ProposalT]) -> 
         raise BadConfiguration("the proposal cannot be read", where=str(path), why=why, code="unreadable") from None
     except (KeyError, ValueError) as error:
         why = f"{error} is missing" if isinstance(error, KeyError) else str(error)
-        hint = "Get the file again from whoever wrote it: changed by hand, it loses its approvals"
+        hint = "Get the file again from whoever wrote it: editing it invalidates its approvals"
         raise BadConfiguration(
-            "this is no proposal", where=str(path), why=why, hint=hint, code="bad_proposal"
+            "this is not a proposal", where=str(path), why=why, hint=hint, code="bad_proposal"
         ) from None
 
 
@@ -66,7 +66,7 @@ def number_within(value: Any, what: str, least: int, most: int) -> int:
     """ValueError unless it is one as it stands: nothing is rounded that others have signed."""
     number = whole_number(value, what)
     if not least <= number <= most:
-        raise ValueError(f"{what} is {number}, and {least} to {most} are possible")
+        raise ValueError(f"{what} is {number}, but must be {least} to {most}")
     return number
 
 

@@ -154,7 +154,7 @@ def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journa
             except PeerFault as fault:
                 journal.write("warning", "snapshot_damaged", (("height", snapshot.height), ("sentence", str(fault))))
         else:
-            sentence = "its block is not the final one of its height here"
+            sentence = "its block is not this node's final block at that height"
             journal.write("warning", "snapshot_foreign", (("height", snapshot.height), ("sentence", sentence)))
         at_most = snapshot.height - 1
     if store.first_height > 1:

@@ -1,7 +1,7 @@
 """State sync: a node without blocks starts from a peer's snapshot. It trusts nothing but its genesis.
 
 1. It asks all peers what they offer, and tries the newest snapshot first.
-2. The turns prove the validators of each epoch; their certificate proves the header above the snapshot.
+2. Validator-set proofs establish the validators of each epoch; their certificate proves the header above the snapshot.
 3. That header names the snapshot's block, its receipts and its state root. All three are fetched and compared.
 4. The snapshot streams to the disk. Its root is computed on the way without keeping rows, so a lie costs no memory.
 5. If the root is right, one transaction makes the snapshot's block the first of the store.

@@ -83,7 +83,7 @@ class Exchange:
             self._own = (own.values(),)
 
     def is_introduced(self, key: bytes) -> bool:
-        """Whether this is a contact that the node's state is too old to judge."""
+        """Whether this is a contact that the node's state is too old to verify."""
         return self._peer.final_height < self.contacts.height and key in self.contacts.by_key
 
     def _counts(self, key: bytes) -> bool:

@@ -1,5 +1,5 @@
-"""Keys whose secret does not lie open in a file: encrypted keys and external signers (docs/integrating/keys.md).
+"""Keys whose secret is not stored in plain text: encrypted keys and external signers (docs/integrating/keys.md).
 
-Both are a ``Keypair``, so whatever signs takes them. Their public key is known at once. A passphrase is asked for, or a
-program started, only when the key is used.
+Both are a ``Keypair``, and know their public key at once. They ask for a passphrase or start their program only when
+the key is used.
 """

@@ -29,14 +29,14 @@ _LEAST_CHARACTERS: Final = 8
 _TRIES: Final = 3
 
 _typed: Final[dict[Path, str]] = {}
-"""The passphrases that were typed and right, by key file. A command may load a file several times, and asks once."""
+"""Correct passphrases by key file, so that a command that loads a file several times asks only once."""
 _asking: Final = threading.Lock()
 
 
 def encrypt(keypair: Keypair, passphrase: str) -> dict[str, Any]:
-    """The field ``encrypted`` of a key file. InvalidInput ``bad_passphrase`` for a short one."""
+    """Return the field ``encrypted`` of a key file. Raises InvalidInput ``bad_passphrase`` if that is too short."""
     if len(passphrase) < _LEAST_CHARACTERS:
-        hint = f"Take at least {_LEAST_CHARACTERS} characters, better several random words"
+        hint = f"Use at least {_LEAST_CHARACTERS} characters, preferably several random words"
         raise InvalidInput("the passphrase is too short", hint=hint, code="bad_passphrase")
     salt = os.urandom(argon2id.SALTBYTES)
     sealed = _cipher(passphrase, salt, _PASSES, _MEMORY_MIB).encrypt(keypair.seed, keypair.public_key)
@@ -52,12 +52,12 @@ def _cipher(passphrase: str, salt: bytes, passes: int, memory_mib: int) -> Aead:
 
 
 def environment_for(key_file: Path) -> dict[str, str] | None:
-    """The environment of a child process that needs this key and cannot ask; None where ours will do."""
+    """Return the environment for a child process that needs this key and cannot prompt; None if ours suffices."""
     return {**os.environ, passphrases.VARIABLE: _typed[key_file]} if key_file in _typed else None
 
 
 class EncryptedKey(Keypair):
-    """Decrypts itself at its first use. ValueError, KeyError or TypeError where ``fields`` are not from ``encrypt``."""
+    """A key that is decrypted at its first use. Malformed ``fields`` raise ValueError, KeyError or TypeError."""
 
     __setattr__ = object.__setattr__  # Unlike a plain key it has a state.
 
@@ -68,7 +68,7 @@ class EncryptedKey(Keypair):
         if (len(self._salt), len(self._sealed)) != (argon2id.SALTBYTES, _SEALED_BYTES):
             raise ValueError("salt or sealed has the wrong length")
         if not (1 <= self._passes <= _MOST_PASSES and 1 <= self._memory_mib <= _MOST_MEMORY_MIB):
-            raise ValueError(f"passes are 1 to {_MOST_PASSES}, and memory_mib 1 to {_MOST_MEMORY_MIB}")
+            raise ValueError(f"passes must be 1 to {_MOST_PASSES}, and memory_mib 1 to {_MOST_MEMORY_MIB}")
         self._path, self._passphrase = path, passphrase
         self._plain: Keypair | None = None
 

@@ -33,7 +33,7 @@ def answer(request: dict[str, Any], key: SigningKey, refused: list[int]) -> dict
         # Only the message is signed, so the body counts only if it has this hash.
         body = bytes.fromhex(request.get("transaction", ""))
         if message[8:] != sha256(b"p2pl.tx1" + body).digest():
-            return {"refused": "the transaction does not fit the message"}
+            return {"refused": "the transaction does not match the message"}
         for code, *_ in msgpack.unpackb(body)[6]:
             if code in refused or (refused and code == SIGN_DRAFT):
                 return {"refused": f"operation {code} is not allowed"}
@@ -50,7 +50,7 @@ def main() -> None:
         fields = json.loads(options.key_file.read_bytes())
         key = SigningKey(bytes.fromhex(fields.get("secret_seed") or fields["seed"]))
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-        sys.exit(f"{options.key_file} is no plain key file: {error}")
+        sys.exit(f"{options.key_file} is not a plain key file: {error}")
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the caller, who then closes our input.
     for line in sys.stdin:
         print(json.dumps(answer(json.loads(line), key, options.refuse)), flush=True)

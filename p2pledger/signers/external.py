@@ -38,10 +38,10 @@ _GRACE_S: Final = 1.0
 
 
 class ExternalSigner(Keypair):
-    """A key that a program holds, such as the driver of a hardware module. Any thread may use it.
+    """A key held by an external program, such as the driver of a hardware security module. It is thread-safe.
 
-    ``command`` is run without a shell, in ``directory``. It starts at the first use, or at once if ``public_key`` has
-    to be asked of it. ``timeout_s`` limits each answer. Faults are raised as ``SignerFailed``.
+    ``command`` runs without a shell, in ``directory``. It starts at the first use, or at once if no ``public_key`` is
+    given. ``timeout_s`` limits each answer. Failures raise ``SignerFailed``.
     """
 
     __setattr__ = object.__setattr__  # Unlike a plain key it has a state.
@@ -51,9 +51,9 @@ class ExternalSigner(Keypair):
     ) -> None:
         is_list = isinstance(command, list | tuple) and all(isinstance(one, str) for one in command)
         if not (is_list and command):
-            raise InvalidInput("the command of a signer is a list: the program and its arguments", code="usage")
+            raise InvalidInput("the command of a signer must be a list: the program and its arguments", code="usage")
         if not 0 < timeout_s <= _MOST_TIMEOUT_S:
-            raise InvalidInput(f"the timeout of a signer is above 0 and at most {_MOST_TIMEOUT_S} s", code="usage")
+            raise InvalidInput(f"the timeout of a signer must be above 0 and at most {_MOST_TIMEOUT_S} s", code="usage")
         self.command, self.timeout_s, self.directory = tuple(command), timeout_s, Path(directory).absolute()
         self._lock = threading.RLock()
         self._process: subprocess.Popen[bytes] | None = None
@@ -65,7 +65,7 @@ class ExternalSigner(Keypair):
 
     @property
     def seed(self) -> bytes:
-        raise InvalidInput("an external signer does not hand out its secret", code="no_secret")
+        raise InvalidInput("an external signer does not reveal its secret key", code="no_secret")
 
     def unlock(self) -> None:
         with self._lock:
@@ -82,7 +82,7 @@ class ExternalSigner(Keypair):
         return self._sign(message, transaction=body.hex())
 
     def close(self) -> None:
-        """Ends the program. The next use starts it again."""
+        """Stop the program. The next use starts it again."""
         with self._lock:
             if self._process is not None:
                 self._process = None
@@ -94,7 +94,7 @@ class ExternalSigner(Keypair):
             self.unlock()
             signature = self._ask({"request": "sign", "message": message.hex(), **more}, "signature", 64, timeout_s)
             if not verify(self.public_key, signature, message):
-                why = "it is no Ed25519 signature of this key over the message"
+                why = "it is not an Ed25519 signature of this key over the message"
                 raise self._fault("signer_wrong_signature", "gave a wrong signature", why)
             return signature
 

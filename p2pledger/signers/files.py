@@ -19,7 +19,7 @@ PROTECTED_SCHEMA: Final = "p2pledger.key/2"
 
 
 def protected_fields(name: str, keypair: Keypair, passphrase: str | None) -> dict[str, Any]:
-    """The content of the file: of a signer without a passphrase, else of the key under the passphrase."""
+    """Return the file's content: a signer's command if there is no passphrase, otherwise the encrypted key."""
     head = {"schema": PROTECTED_SCHEMA, "name": name, "public_key": keypair.public_key.hex()}
     if isinstance(keypair, ExternalSigner) and passphrase is None:
         signer = {"command": keypair.command, "directory": str(keypair.directory), "timeout_s": keypair.timeout_s}
@@ -30,7 +30,7 @@ def protected_fields(name: str, keypair: Keypair, passphrase: str | None) -> dic
 
 
 def protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None = None) -> Keypair:
-    """The key of such a file. Nothing is asked or started yet. BadConfiguration ``bad_key_file``."""
+    """Return the file's key, without prompting or starting a program. Raises BadConfiguration ``bad_key_file``."""
     try:
         public_key = bytes.fromhex(values["public_key"])
         if len(public_key) != 32:

@@ -19,7 +19,7 @@ _MOST_BYTES: Final = 4_096
 
 
 def configured(key_file: Path) -> str | None:
-    """The passphrase that the environment gives. A folder in the place of the file has one for each key file."""
+    """Return the passphrase named by the environment. If it names a folder, that holds one file for each key file."""
     if named := os.environ.get(FILE_VARIABLE):
         path = Path(named)
         return from_file(path / key_file.name if path.is_dir() else path)
@@ -27,7 +27,7 @@ def configured(key_file: Path) -> str | None:
 
 
 def from_file(path: Path) -> str:
-    """Its only line, without the line end. BadConfiguration ``no_passphrase``."""
+    """Return the file's only line, without its line ending. Raises BadConfiguration ``no_passphrase``."""
     try:
         with path.open("rb") as file:
             data = file.read(_MOST_BYTES + 1)
@@ -38,13 +38,13 @@ def from_file(path: Path) -> str:
     except OSError as error:
         why = error.strerror or str(error)
     except InvalidInput:  # Its own words may quote the secret.
-        why = "it is no text in UTF-8 or UTF-16"
+        why = "it is not UTF-8 or UTF-16 text"
     raise BadConfiguration("the passphrase file cannot be used", where=str(path), why=why, code="no_passphrase")
 
 
 def typed(key_file: Path, prompt: str = "Passphrase") -> str:
-    """What the user types, unseen. BadConfiguration ``no_passphrase`` without a terminal: a service must not wait."""
-    why = "there is no terminal to ask at"
+    """Prompt without echo. Raises BadConfiguration ``no_passphrase`` without a terminal, so no service hangs."""
+    why = "there is no terminal to prompt on"
     if sys.stdin is not None and sys.stdin.isatty():
         try:
             return getpass(f"{prompt} for {key_file}: ")
@@ -55,7 +55,7 @@ def typed(key_file: Path, prompt: str = "Passphrase") -> str:
 
 
 def typed_twice(key_file: Path) -> str:
-    """A new passphrase. A typing error in it would lose the key."""
+    """Prompt twice for a new passphrase, because a typing error would lose the key."""
     passphrase = typed(key_file, "New passphrase")
     if passphrase != typed(key_file, "Repeat the passphrase"):
         raise InvalidInput("the two passphrases differ", hint="Nothing was changed: try again", code="bad_passphrase")

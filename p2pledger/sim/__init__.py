@@ -1,4 +1,4 @@
-"""A seeded world that drives the same peers as the server does: clock, links, disks, villains, checkers."""
+"""A seeded simulation that drives the server's peers, with clocks, links, disks, Byzantine nodes and checkers."""
 
 from typing import TYPE_CHECKING
 

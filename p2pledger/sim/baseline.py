@@ -80,9 +80,9 @@ DAYS: Final = 5
 MODELLED: Final = (
     "Trades: bonds sold into the other depository's market, 09:30 to 16:30 of five business days from a Monday on.",
     "Before: requests up to 15:00 are booked out at 17:00 and booked in at 09:00 of the next business day.",
-    "Before: a sale settles at that moment; no mistakes, no lost files, no repairs by hand. It was slower in life.",
-    "Ledger: four validators run the real node code; work at modelled cost, no faults, no other load, clocks in order.",
-    "Ledger: one-way delays of 20 to 30 ms between all, disk syncs of 0.4 to 1.2 ms; it ends when the client hears.",
+    "Before: a sale settles at that moment; no mistakes, lost files or manual repairs. Reality was slower.",
+    "Ledger: four validators run the real node code; work at modelled cost, no faults, no other load, accurate clocks.",
+    "Ledger: one-way delays of 20 to 30 ms between all, disk syncs of 0.4 to 1.2 ms; it ends at the client's notice.",
     "Simulated time on both sides: nothing here was measured on machines.",
 )
 """What both times rest on, in sentences for people."""

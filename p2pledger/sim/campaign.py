@@ -134,7 +134,7 @@ def campaign(
                     violations, simulated_s = worker.line.recv()
                 except (EOFError, ConnectionError):
                     worker.process.join()
-                    detail = f"the process that lived through it died with {_last_words(worker.process.exitcode)}"
+                    detail = f"its process died with {_last_words(worker.process.exitcode)}"
                     note([Violation(worker.seed, "process", detail)])
                     workers.remove(worker)
                     if waiting:

@@ -7,9 +7,9 @@ is there (*lost*), the last of those that are there is cut in two (*torn*), or l
 are not (*reordered*). A transaction counts only if all its pages are good; otherwise it is rolled back. Records that
 were waiting for the next group are lost.
 
-What the store asserts is judged here too, with the disk's own eyes: a contradicted vote, a final block that is not
-stored, or that does not follow the one below. A breach is noted and the record still written, so that the other
-checkers see where it leads.
+The disk independently checks the store's assertions: a contradicted vote, a final block that is not stored, or that
+does not follow the one below. A breach is noted and the record still written, so that the other checkers see where it
+leads.
 
 ``forgets_votes`` is a planted fault: a disk that loses the vote log at each crash and says nothing. No scenario that is
 drawn has it.

@@ -6,7 +6,7 @@ the trades, and so neither does the root over the securities tables (``ledger/se
 rewards, stakes, replay memory and the rows of the engines differ. They are compared with each other, and with a recount
 that adds up the trades and knows no ledger.
 
-The worlds are those of all simulations, judged by the same checkers, here without faults.
+The worlds are those of all simulations, validated by the same checkers, here without faults.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ __all__ = ["PLANTS", "Plant"]
 
 @dataclass(frozen=True, slots=True)
 class Plant:
-    """One planted fault. ``villain`` and ``occasion`` are what a world must have for it to matter."""
+    """One injected fault. ``villain`` and ``occasion`` are the Byzantine node and the event that trigger it."""
 
     name: str
     engines: tuple[str, ...]

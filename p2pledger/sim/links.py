@@ -98,7 +98,7 @@ class Weather:
     slow: dict[str, int] = field(default_factory=dict)
     cuts: dict[int, Cut] = field(default_factory=dict)
     bridges: frozenset[str] = frozenset()
-    """Those whom no partition cuts off: the worst villain is the one who reaches both sides."""
+    """The nodes that no partition cuts off. A Byzantine node is most dangerous if it reaches both sides."""
     topology: Topology = field(default_factory=Topology)
     places: Mapping[str, str] = field(default_factory=dict)
     """name here -> name in the manifest, of those for whom it speaks"""

@@ -411,7 +411,7 @@ def _trace(model: Model, came_from: dict[int, int], state: int) -> Iterator[str]
                 state = after
                 break
         else:
-            raise AssertionError("a merged state has a way that no state with names has")
+            raise AssertionError("a merged state has a transition that no unmerged state has")
 
 
 def block_name(number: int) -> str:

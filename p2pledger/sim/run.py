@@ -1,4 +1,4 @@
-"""One run: a world is set up from its scenario, lives, comes to rest, and is judged.
+"""One run: a world is set up from its scenario, runs until it is idle, and is checked.
 
 0 .. two thirds   orders come in, faults come and go
 .. duration       the last orders, on a whole network
@@ -361,10 +361,10 @@ class Run:
         if self._timekeeper is not None:
             evidence.is_business_over = self._timekeeper.is_done
             if not evidence.is_business_over:
-                evidence.breaches.append(("progress", "world", "the market business came to no end"))
+                evidence.breaches.append(("progress", "world", "the market business never completed"))
         if is_alive and self._is_done():
             for machine in self.machines:
-                # A villain with something to hide never rests, and who answers it does not either.
+                # A Byzantine node that withholds data never falls silent, nor do the nodes that answer it.
                 if not machine.is_honest:
                     machine.leave()
             if scenario.idle_s:
@@ -375,13 +375,13 @@ class Run:
 
     def _watch_idleness(self) -> None:
         world, evidence = self.world, self.world.evidence
-        # What a villain has named and taken with it nobody finds, and for a while everybody asks.
+        # For a while all nodes keep asking for data that a Byzantine node has announced and withheld.
         grace_s = _GRACE_AFTER_VILLAINS_S if self._villains else _GRACE_S
         self._advance_to(world.now_us + grace_s * 1_000_000)
         frames, timers = world.frames, world.timers
         evidence.idle_s = self.scenario.idle_s
         if not self._advance_to(world.now_us + self.scenario.idle_s * 1_000_000):
-            evidence.breaches.append(("livelock", "world", "an idle cluster does not come to rest"))
+            evidence.breaches.append(("livelock", "world", "an idle cluster does not fall silent"))
         evidence.idle_frames, evidence.idle_timers = world.frames - frames, world.timers - timers
 
     def _advance_to(self, time_us: int) -> bool:
@@ -471,7 +471,7 @@ def _check_delays(scenario: Scenario, weather: Weather) -> None:
 
 
 def run_scenario(scenario: Scenario, transcript: TextIO | None = None, *, topology: Topology | None = None) -> Outcome:
-    """Live through a scenario and judge it. ``transcript`` gets one line for each event."""
+    """Run a scenario and check it. ``transcript`` gets one line for each event."""
     run = Run(scenario, transcript, topology=topology)
     evidence = run.live()
     orders: Counter[str] = Counter()
@@ -500,6 +500,6 @@ def run_seed(
     topology: Topology | None = None,
     business: bool | None = None,
 ) -> Outcome:
-    """The scenario of a seed, lived through and judged."""
+    """Run and check the scenario of a seed."""
     scenario = Scenario.draw(seed, seconds, engine=engine, beyond=beyond, plant=plant, business=business)
     return run_scenario(scenario, transcript, topology=topology)

@@ -1,12 +1,12 @@
 """A scenario: everything about a world that is drawn before it begins. A function of seed, engine and length.
 
-Times are microseconds from the start. All faults are over after two thirds of the length; from then on the network
-is whole, and only the villains stay.
+Times are microseconds from the start. All faults are over after two thirds of the length; from then on the network is
+whole, and only the Byzantine nodes stay.
 
-Scenarios stay inside the assumptions of their engine (``p2pledger.sim.assumptions``): few enough villains, partitions
-short enough, clocks and delays as promised. Three ways lead outside, each by name: ``beyond``, with more villains than
-the engine survives; ``plant``, with one fault in the product (``p2pledger.sim.injected_faults``); or changing a drawn
-scenario.
+Scenarios stay inside the assumptions of their engine (``p2pledger.sim.assumptions``): few enough Byzantine nodes,
+partitions short enough, clocks and delays as promised. Three ways lead outside, each by name: ``beyond``, with more
+Byzantine nodes than the engine survives; ``plant``, with one fault in the product (``p2pledger.sim.injected_faults``);
+or changing a drawn scenario.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """The plan of one world. ``villains`` are (name of a node, kind)."""
+    """The plan of one world. ``villains`` lists its Byzantine nodes as (name, kind)."""
 
     seed: int
     duration_us: int
@@ -100,7 +100,7 @@ class Scenario:
     orders: int
     clients: int
     offers: int = 0
-    """Standing offers beside the orders: they expire, which is due work."""
+    """Standing offers beside the orders: their expiry is a scheduled task."""
     engine: str = "simplex"
     profile: str = "consortium"
     distribution: str = "uniform"
@@ -171,7 +171,7 @@ class Scenario:
         if business is None:
             business = is_possible and seed % 7 == 6
         elif business and not is_possible:
-            hint = f"Take --engine {', '.join(_BUSINESS_SECONDS)}, without --plant and --beyond"
+            hint = f"Use --engine {', '.join(_BUSINESS_SECONDS)}, without --plant and --beyond"
             raise InvalidInput("market business does not run in this kind of simulation", hint=hint, code="usage")
         if seconds is None:
             seconds = (_BUSINESS_SECONDS if business else _SECONDS).get(engine, _SECONDS_OF_CHAINS)

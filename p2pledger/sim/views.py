@@ -209,7 +209,7 @@ def measure_views(validators: int, views: int, *, delay_ms: int = 10) -> Views:
     ValueError for less than one validator or three views: a block is final while the view after next runs.
     """
     if validators < 1 or views < 3 or delay_ms < 1:
-        raise ValueError("at least one validator, three views and one millisecond")
+        raise ValueError("at least one validator, three views and one millisecond are required")
     mesh = _Mesh(validators, delay_ms)
     mesh.run(views)
     heights = [height for height, times in sorted(mesh.final_ms.items()) if len(times) == validators]

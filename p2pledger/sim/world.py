@@ -17,7 +17,7 @@ A machine with ``turn_us`` works in turns, like the server's driver. It steps th
 runs small jobs inline, looks around, and then commits once, for all votes of the turn. A short commit may block it, so
 that the next events gather. It may also die between the steps and the commit.
 
-Villains are wrapped around a peer from outside (``p2pledger.sim.byzantine``); a machine does not know.
+Byzantine behaviour is wrapped around a peer from outside (``p2pledger.sim.byzantine``); a machine does not know.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ _SEALING = ("pos", "dpos", "poa")
 
 
 class PeerLike(Protocol):
-    """What a machine runs: a peer, or a villain around one."""
+    """What a machine runs: a peer, or a Byzantine wrapper around one."""
 
     def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]: ...
 
@@ -249,7 +249,7 @@ class World(Schedule):
         return connection
 
     def _is_villain(self, identity: Identity) -> bool:
-        """Villains may be shut out: convicted ones lose their seat, and public networks shun who offends too often."""
+        """Byzantine nodes may be shut out: equivocators lose their seats, and public networks ban repeat offenders."""
         villains = (machine for machine in self.machines.values() if not machine.is_honest)
         return any(machine.keypair.public_key == identity.node_key for machine in villains)
 
@@ -658,7 +658,7 @@ class Machine:
                 self.has_halted = True
                 self._vanish()
             case _:
-                raise AssertionError(f"{type(effect).__name__} is no effect of a peer")
+                raise AssertionError(f"{type(effect).__name__} is not an effect of a peer")
 
     def _let_out(self, effect: Send | Disconnect | Mark) -> None:
         if isinstance(effect, Mark):

@@ -28,7 +28,7 @@ def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = la
         try:
             reading.backup(writing)
         except sqlite3.OperationalError as error:
-            what, hint = f"{source.name} cannot be copied", "Look at the free space there; the original is unchanged"
+            what, hint = f"{source.name} cannot be copied", "Check the free space there; the original is unchanged"
             raise StorageFailed(what, where=str(target.parent), why=str(error), hint=hint) from None
 
 

@@ -83,7 +83,7 @@ def _told(file: str, error: Exception) -> P2PLedgerError:
         # All statements are ours: one that SQLite cannot understand means that the schema is not what it was.
         if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR):
             return damage(file, "", f"{file} is damaged", str(error))
-        hint = "Look at the disk and its free space; the store is consistent up to the last acknowledged write"
+        hint = "Check the disk and its free space; the store is consistent up to the last acknowledged write"
         return StorageFailed(f"{file} cannot be read or written", why=str(error), hint=hint)
     if isinstance(error, OSError):
         return StorageFailed(f"{file} cannot be read or written", why=error.strerror or str(error))
@@ -151,8 +151,8 @@ class Connection:
         [mode] = self._sqlite.execute("PRAGMA journal_mode = WAL").fetchone()
         if mode != "wal":
             raise StorageFailed(
-                f"{self.kind.name} cannot be written ahead",
-                why=f"SQLite keeps the journal mode {mode!r}: this disk offers no memory that processes share",
+                f"{self.kind.name} cannot use a write-ahead log",
+                why=f"SQLite keeps the journal mode {mode!r}: this file system does not support shared memory",
                 hint="Keep the directory on a local disk",
             )
 
@@ -167,7 +167,7 @@ class Connection:
         if not FORMAT_VERSION <= version <= (LOGGING_FORMAT if is_votes else PRUNED_FORMAT):
             known = f"{FORMAT_VERSION} to {LOGGING_FORMAT}" if is_votes else f"{FORMAT_VERSION} and {PRUNED_FORMAT}"
             raise UnknownFormat(
-                f"{self.kind.name} has format version {version}; {known} are known here",
+                f"{self.kind.name} has format version {version}; this program supports {known}",
                 hint="Use the version of p2pledger that wrote it",
             )
 
@@ -273,7 +273,7 @@ class Connection:
             raise StorageFailed(
                 f"the log of {self.kind.name} cannot be emptied",
                 why="another program has the file open and reads it",
-                hint="End that program, or let it read a copy, and start again",
+                hint="Stop that program, or let it read a copy, and start again",
             )
 
     # Identity
@@ -378,7 +378,7 @@ def check_log(directory: Path, kind: FileKind) -> str | None:
         tail = inspect_wal(directory / name)
     if tail.is_damaged:
         why = "its header" if tail.header_is_damaged else f"what follows frame {tail.committed_frames}"
-        raise damage(kind.name, "", f"{name} is damaged", f"{why} is not what was written")
+        raise damage(kind.name, "", f"{name} is damaged", f"{why} is corrupt")
     if tail.is_interrupted:
         return (
             f"The last write to {kind.name} was interrupted and is rolled back "

@@ -45,7 +45,7 @@ def inspect_log(directory: Path, votes: Connection) -> LogTail:
         if log is None:
             return LogTail(is_lost=True, note=f"{LOG_FILE} is missing after a crash") if is_needed else LogTail()
         if is_needed and not log.log_id:
-            raise log_damage("its header or its size is not what was written")
+            raise log_damage("its header or its size is corrupt")
         highest, is_named = log.highest_sequence(), log.log_id == cursor.log_id
         entries = list(log.entries_after(cursor)) if is_needed else []
     last = cursor.sequence + len(entries)

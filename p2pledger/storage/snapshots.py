@@ -52,7 +52,10 @@ def _checksum(data: bytes) -> bytes:
 
 def _damaged(path: Path, why: str) -> DamagedStore:
     return DamagedStore(
-        f"snapshot {path.name} is damaged", where=str(path), why=why, hint="Delete it: an older one and replay serve"
+        f"snapshot {path.name} is damaged",
+        where=str(path),
+        why=why,
+        hint="Delete it: the node then replays from an older one",
     )
 
 
@@ -237,7 +240,7 @@ class Snapshots:
             try:
                 return self.check(path), tuple(notes)
             except DamagedStore as error:
-                notes.append(f"Snapshot {path.name} is damaged ({error.why}) and is passed over")
+                notes.append(f"Snapshot {path.name} is damaged ({error.why}) and is skipped")
         return None, tuple(notes)
 
     def check(self, path: Path, pause: Callable[[], None] = lambda: None) -> Snapshot:
@@ -247,7 +250,7 @@ class Snapshots:
                 magic, version = _FORMAT.unpack(_checked(file, _FORMAT.size, path))
                 if magic != _MAGIC or version != _VERSION:
                     raise UnknownFormat(
-                        f"snapshot {path.name} has format version {version}; {_VERSION} is known here",
+                        f"snapshot {path.name} has format version {version}; this program supports {_VERSION}",
                         hint="Use the version of p2pledger that wrote it",
                     )
                 network_id, height, block_id, state_root = _HEADER.unpack(_checked(file, _HEADER.size, path))
@@ -266,7 +269,7 @@ class Snapshots:
                 if len(last := file.read(33)) != 32:
                     raise _damaged(path, "it does not end with its checksum")
                 if last != digest.digest():
-                    raise _damaged(path, "the checksum of the whole does not match")
+                    raise _damaged(path, "the checksum of the whole file does not match")
         except OSError as error:
             raise _damaged(path, error.strerror or str(error)) from error
         return Snapshot(path, height, block_id, state_root, chunk_count)

@@ -220,7 +220,7 @@ class Store:
                 connections[0].create({**owner, "may_vote": b"\x01" if never_voted else b"\x00"})
                 sync_directory(directory)
                 if has_chain:
-                    notes.append("votes.db is missing although chain.db is there")
+                    notes.append("votes.db is missing although chain.db exists")
             if not has_chain:
                 connections.append(Connection(directory, CHAIN, create=True))
                 connections[1].create(owner)
@@ -238,8 +238,7 @@ class Store:
             may_vote = votes.meta("may_vote") == b"\x01"
             if not may_vote:
                 notes.append(
-                    "This node may have voted before and cannot know what: it observes until the validators "
-                    "give it a new key"
+                    "This node has no record of its earlier votes: it observes until the validators give it a new key"
                 )
             reader = Connection(directory, CHAIN, read_only=True)
             connections.append(reader)
@@ -321,7 +320,7 @@ class Store:
             "(SELECT rowid FROM votes WHERE view = vote.view AND kind = vote.kind AND epoch = vote.epoch) LIMIT 1",
             (after,),
         ):
-            raise damage(VOTES_FILE, VOTES.name, f"{VOTES_FILE} is damaged", "a vote is missing in its index")
+            raise damage(VOTES_FILE, VOTES.name, f"{VOTES_FILE} is damaged", "a vote is missing from its index")
 
     def _check_finals(self) -> None:
         """One final block per height, no gap, each the child of the one below, and the newest ones whole."""
@@ -331,7 +330,7 @@ class Store:
             return
         begins = b"" if lowest is None else to_u64(lowest[0]) + FINALS.open(lowest)[2]
         if lowest is None or base != begins:
-            why = "it does not begin where it began when it was written"
+            why = "its first height has changed since it was written"
             raise damage(CHAIN_FILE, FINALS.name, "the chain of final blocks is damaged", why)
         [(newest,)] = self._chain.rows("SELECT max(height) FROM finals")
         first = max(lowest[0], newest - _LINKED)
@@ -460,7 +459,7 @@ class Store:
         return self._reader.meta(turn_name(epoch))
 
     def proved_epoch(self) -> int:
-        """The last epoch up to which no turn is missing."""
+        """The last epoch up to which no validator-set proof is missing."""
         with self._reader.lock:
             while self._reader.row("SELECT 1 FROM meta WHERE name = ?", (turn_name(self._proved_epoch + 1),)):
                 self._proved_epoch += 1

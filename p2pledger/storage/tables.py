@@ -57,7 +57,9 @@ VOTES_FILE: Final = "votes.db"
 LOG_FILE: Final = "votes.db-records"
 """The record log. It holds the newest votes, so it is named to be copied and moved with ``votes.db*``."""
 PROVED_NAME: Final = "proved"
-"""The entry of ``meta`` with an epoch up to which no turn is missing, so that a start need not look for each."""
+"""The entry of ``meta`` with an epoch up to which no validator-set proof is missing, so that a start need not look for
+each.
+"""
 
 
 def to_u64(number: int) -> bytes:

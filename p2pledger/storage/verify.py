@@ -144,7 +144,7 @@ def _chain_findings(connection: Connection) -> Iterator[Finding]:
             if was_first:
                 base = connection.row(META.select + "WHERE name = 'base'")
                 if base is None or base[1] != to_u64(height) + parent:
-                    yield Finding(CHAIN_FILE, FINALS.name, name, "the chain does not begin where it began")
+                    yield Finding(CHAIN_FILE, FINALS.name, name, "the chain's first height has changed")
             elif below is not None and below[0] + 1 != height:
                 yield Finding(CHAIN_FILE, FINALS.name, name, f"height {below[0] + 1} is missing below it")
             elif below is not None and below[1] != parent:

@@ -61,7 +61,7 @@ class Writer:
         if self._is_closed:
             raise StorageFailed("the store is closed", where=str(self._directory))
         if self._failure is not None:
-            raise StorageFailed("the store failed before", where=str(self._directory), why=str(self._failure))
+            raise StorageFailed("the store has failed earlier", where=str(self._directory), why=str(self._failure))
 
     @contextmanager
     def changing(self) -> Iterator[None]:

@@ -122,8 +122,8 @@ def compare_stores(genesis: Genesis, one: Path, other: Path) -> Divergence:
         if not rivals and common_height == lower_height:
             return Divergence(common_height)
         if len({step.block.header.parent for step in rivals}) != 1:
-            hint = "Take the store of an archive node from each side"
-            raise InvalidInput("a store is pruned too far to tell where the chains part", hint=hint, code="pruned")
+            hint = "Use the store of an archive node from each side"
+            raise InvalidInput("a store is pruned too far to find where the chains diverge", hint=hint, code="pruned")
         sides = [_side(genesis, *parts) for parts in zip(paths, stores, rivals, walks, strict=True)]
     chosen = _chosen(genesis.engine, sides)
     return Divergence(
@@ -217,7 +217,7 @@ def _transactions(sides: list[_Side]) -> Iterator[TradeLine]:
 
 
 def _instructions(sides: list[_Side]) -> Iterator[TradeLine]:
-    """They settle as due work, so no transaction shows it."""
+    """They settle in scheduled tasks, so no transaction shows it."""
     for key in _differing(sides, Table.INSTRUCTIONS):
         rows = [side.books.row(InstructionRow, key) for side in sides]
         settled = [row for row in rows if row is not None and row.settlement is Settlement.SETTLED]

@@ -53,7 +53,7 @@ def audit_export(out: Path, known: Trusted) -> ExportAudit:
         for path in sorted(path for name in TABLES for form in FORMATS for path in (out / name).rglob(f"*.{form}")):
             try:
                 if path not in parts:
-                    raise PeerFault("no export gives a file this name", code="no_proof")
+                    raise PeerFault("this is not the name of an export file", code="no_proof")
                 each, part = parts[path]
                 if each.is_history:
                     before, reached[each.name, path.suffix] = reached.get((each.name, path.suffix)), part.last

@@ -58,7 +58,7 @@ def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProo
     InvalidInput where there is none, PeerFault where the store is damaged.
     """
     if genesis.engine != "simplex":
-        raise InvalidInput(f"under {genesis.engine} nobody signs that a block is final", code="wrong_engine")
+        raise InvalidInput(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")
     final_height = store.load().height
     if height > final_height:
         raise InvalidInput(
@@ -76,7 +76,7 @@ def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProo
         needed = max(0, certificate.epoch - 1)
         if len(turns) < needed:
             what = f"no finalisation of epoch {len(turns) + 1} is stored here"
-            raise InvalidInput(what, hint="Take the store of another node", code="no_certificate")
+            raise InvalidInput(what, hint="Use the store of another node", code="no_certificate")
         encoded = tuple(header.encode() for header in headers)
         return FinalityProof(genesis.encode(), tuple(turns[:needed]), encoded, certificate.encode())
 

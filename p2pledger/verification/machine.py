@@ -66,7 +66,7 @@ def check_machine(directory: Path) -> list[dict[str, Any]]:
         free = shutil.disk_usage(directory).free / 2**30
         add("disk space", free > 0.5, f"{free:.1f} GiB free", "" if free > 0.5 else "make room")
     except OSError as error:
-        add("disk fsync", False, f"{directory}: {error.strerror}", "choose a directory that can be written")
+        add("disk fsync", False, f"{directory}: {error.strerror}", "choose a writable directory")
     try:
         with socket.socket() as listener:
             listener.bind(("127.0.0.1", 0))

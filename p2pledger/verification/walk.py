@@ -188,7 +188,7 @@ def _check_producer(genesis: Genesis, parent: Block, outcome: Outcome, block: Bl
     standing = standing_of(genesis, outcome.version, parent.header.view)
     judged = rule.form(header) or rule.judge(header, BlockRef.of(parent.header), standing)
     if isinstance(judged, str):
-        raise PeerFault(f"its producer might not make it ({judged})", code=judged)
+        raise PeerFault(f"its producer was not eligible ({judged})", code=judged)
 
 
 def _check_finalisation(genesis: Genesis, block: Block, certificate: Certificate, validators: Validators) -> None:

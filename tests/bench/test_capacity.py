@@ -420,7 +420,7 @@ def test_the_built_in_network_is_one_and_a_bad_one_is_refused() -> None:
     assert Settings.of(settings.values()) == settings
     with pytest.raises(P2PLedgerError):
         Settings(DEFAULT_SIZES, 1_000, True, Plan(network="[nonsense]")).check()
-    with pytest.raises(BadConfiguration, match="'CCCD', which is no node here") as raised:
+    with pytest.raises(BadConfiguration, match="'CCCD', which is not a node") as raised:
         Settings(DEFAULT_SIZES, 1_000, True, Plan(network='[regions.frankfurt]\nnodes = ["CCCD"]')).check()
     assert "CCDC" in raised.value.hint
 

@@ -74,7 +74,7 @@ def test_another_schema_is_refused_by_name(tmp_path: Path) -> None:
         Results.open(tmp_path / "r")
     assert caught.value.code == "foreign_schema"
     path.write_text("{")
-    with pytest.raises(InvalidInput, match="no result of a measurement"):
+    with pytest.raises(InvalidInput, match="not a valid result of a measurement"):
         Results.open(tmp_path / "r")
     with pytest.raises(InvalidInput, match="no results"):
         Results.open(tmp_path)
@@ -214,7 +214,7 @@ def test_a_folder_in_which_something_is_missing_is_refused(tmp_path: Path) -> No
         run_again(found, tmp_path / "again", Silent())
     assert not (tmp_path / "again").exists()
     found.add_run({"plan": {}})
-    with pytest.raises(InvalidInput, match="page cannot be made"):
+    with pytest.raises(InvalidInput, match="page cannot be built"):
         write_report(found)
 
 

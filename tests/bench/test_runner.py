@@ -34,7 +34,7 @@ def test_a_run_that_ends_in_time_gives_its_values() -> None:
 
 
 def test_a_run_that_is_overdue_is_interrupted() -> None:
-    with pytest.raises(P2PLedgerError, match="longer than it may") as raised:
+    with pytest.raises(P2PLedgerError, match="exceeded its time limit") as raised:
         fresh_run("settling", {}, Silent(), 0.2, ENDLESS)
     assert raised.value.code == "overdue"
 

@@ -66,9 +66,9 @@ def test_trades_come_from_a_file(tmp_path: Path) -> None:
     [
         ("broker-1,broker-2,DE0005140008@CSDC,100,EUR@ICBC", "ends early"),
         ("broker-1,broker-2,DE0005140009@CSDC,100,EUR@ICBC,1", "valid ISIN"),
-        ("broker-1,broker-1,DE0005140008@CSDC,100,EUR@ICBC,1", "no trade"),
-        ("broker-1,broker-2,DE0005140008@CSDC,0,EUR@ICBC,1", "no trade"),
-        ("broker-1,broker-2,DE0005140008@CSDC,1,EUR@ICBC,-1", "no trade"),
+        ("broker-1,broker-1,DE0005140008@CSDC,100,EUR@ICBC,1", "not a trade"),
+        ("broker-1,broker-2,DE0005140008@CSDC,0,EUR@ICBC,1", "not a trade"),
+        ("broker-1,broker-2,DE0005140008@CSDC,1,EUR@ICBC,-1", "not a trade"),
         ("broker-1,somebody,DE0005140008@CSDC,1,EUR@ICBC,1", "no broker"),
     ],
 )
@@ -138,7 +138,10 @@ def test_a_function_of_ones_own_gives_the_trades(tmp_path: Path, monkeypatch: py
     ("name", "what"),
     [
         ("my_trades.py:wrong", r"no broker is called 'nobody' \(in trade 1 of my_trades.py:wrong\)"),
-        ("my_trades.py:pairs", r"trade 1 of my_trades.py:pairs is a tuple. It takes \(world, dice\) and yields"),
+        (
+            "my_trades.py:pairs",
+            r"trade 1 of my_trades.py:pairs is a tuple. It takes \(world, random generator\) and yields",
+        ),
         ("my_trades.py:nothing", "gave no trades"),
         ("my_trades.py:broken", r"my_trades.py, line 28\): ZeroDivisionError"),
         ("my_trades.py:luch", "no function 'luch'. Did you mean lunch"),

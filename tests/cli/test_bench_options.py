@@ -48,11 +48,11 @@ def test_gossip_is_measured(p2pledger: Command, tmp_path: Path) -> None:
     ("arguments", "what"),
     [
         (("finality", "--workload", "hot-acount"), "hot-account"),
-        (("finality", "--rates", "often"), "no way to arrive"),
+        (("finality", "--rates", "often"), "not an arrival pattern"),
         (("finality", "--seconds", 2, "--warmup", 3), "warm-up"),
         (("gossip", "--load", "1000"), "no load"),
         (("capacity", "--sizes", "big"), "numbers of bytes"),
-        (("capacity", "--sizes", "100000"), "two sizes"),
+        (("capacity", "--sizes", "100000"), "two ascending sizes"),
         (("rerun", "nowhere"), "no results"),
         (("compare", "nowhere", "nowhere"), "no results"),
     ],

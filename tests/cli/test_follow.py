@@ -12,7 +12,7 @@ from tests.cli.commands import Command
         (("brokr-1",), "Did you mean broker-1"),
         (("broker-1", "--after", "3-x"), "'3-x' is no cursor"),
         (("broker-1", "--until", "soon"), "'soon' is no height"),
-        (("broker-1",), "keeps no index of the past"),
+        (("broker-1",), "keeps no history index"),
     ],
 )
 def test_who_would_wait_in_vain_is_told_why(

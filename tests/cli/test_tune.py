@@ -60,7 +60,7 @@ def test_it_reports_in_words_in_json_and_on_a_page(tune, p2pledger):
         ("--workload dvpp", 2, "Did you mean dvp?"),
         ("--network missing.toml", 2, "cannot be read"),
         ("--set batch_delay=5", 2, "Did you mean batch_delay_ms?"),
-        ("--set block_bytes=5", 3, "do not nest"),
+        ("--set block_bytes=5", 3, "limits are inconsistent"),
         ("--set block_bytes=999999 --set block_interval_ms=5 --set batch_delay_ms=5", 2, "nothing to search"),
     ],
 )

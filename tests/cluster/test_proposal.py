@@ -63,11 +63,11 @@ def test_changes_that_are_none(add: list[str], remove: list[str], weight: list[s
         (lambda text: text.replace(NETWORK.hex(), "mine"), "'mine' is not 8 bytes in hexadecimal"),
         (
             lambda text: text.replace("      1,", "      2.7,"),
-            "the weight of node-0 is 2.7, which is no whole number",
+            "the weight of node-0 is 2.7, which is not a whole number",
         ),
         (
             lambda text: text.replace("      1,", '      "1",'),
-            'the weight of node-0 is "1", which is no whole number',
+            'the weight of node-0 is "1", which is not a whole number',
         ),
         (lambda text: text.replace("      1,\n", ""), "its seats are not a list of lists with 3 parts each"),
         (
@@ -99,5 +99,5 @@ def test_files_that_are_none(tmp_path: Path, text: str) -> None:
     with pytest.raises(BadConfiguration, match="cannot be read"):
         Proposal.load(path)
     path.write_text(text)
-    with pytest.raises(BadConfiguration, match="no proposal"):
+    with pytest.raises(BadConfiguration, match=r"not a (valid )?proposal"):
         Proposal.load(path)

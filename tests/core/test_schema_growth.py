@@ -264,7 +264,7 @@ def record(annotations, *bases, **defaults):
 @pytest.mark.parametrize(
     ("annotations", "defaults", "error"),
     [
-        ({"a": Annotated[int, since(5)], "b": int}, {"a": 0, "b": 0}, "must stand at the end"),
+        ({"a": Annotated[int, since(5)], "b": int}, {"a": 0, "b": 0}, "must come at the end"),
         ({"a": Annotated[int, since(5)], "b": Annotated[int, since(4)]}, {"a": 0, "b": 0}, "order of their versions"),
         ({"a": int, "b": Annotated[int, since(5)]}, {"b": 1}, "default must be zero or empty"),
         ({"a": int, "b": Annotated[int, since(5)]}, {}, "default must be zero or empty"),

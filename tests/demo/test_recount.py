@@ -61,13 +61,17 @@ async def test_it_is_counted_again_when_a_block_comes_in_between() -> None:
 @pytest.mark.parametrize(
     ("place", "row", "finding"),
     [
-        ((Table.HOLDINGS, HERE + ALICE), Holding(531, 70).encode(), "601 are held of 600"),
-        ((Table.HOLDINGS, HERE + BOB), Holding(1).encode(), "601 are held of 600"),
-        ((Table.ASSETS, HERE), asset(1_000), "600 are held of 700"),
-        ((Table.LOCKS, HERE + ALICE + BOB), Lock(51).encode(), "is not the sum of what encumbers it"),
-        ((Table.LOCKS, THERE + ALICE + BOB), Lock(1).encode(), "encumbers a holding that is not there"),
+        ((Table.HOLDINGS, HERE + ALICE), Holding(531, 70).encode(), "holdings total 601, but the supply is 600"),
+        ((Table.HOLDINGS, HERE + BOB), Holding(1).encode(), "holdings total 601, but the supply is 600"),
+        ((Table.ASSETS, HERE), asset(1_000), "holdings total 600, but the supply is 700"),
+        ((Table.LOCKS, HERE + ALICE + BOB), Lock(51).encode(), "is not the sum of its encumbrances"),
+        ((Table.LOCKS, THERE + ALICE + BOB), Lock(1).encode(), "an encumbrance has no holding"),
         ((Table.FLOWS, THERE), Flow(301, 0).encode(), "301 arrived in registers, 300 departed"),
-        ((Table.HOLDINGS, asset_id("XS0000000009@CSDC") + BOB), Holding(1).encode(), "1 are held of 0"),
+        (
+            (Table.HOLDINGS, asset_id("XS0000000009@CSDC") + BOB),
+            Holding(1).encode(),
+            "holdings total 1, but the supply is 0",
+        ),
     ],
 )
 async def test_each_fault_is_found(place: tuple[int, bytes], row: bytes, finding: str) -> None:

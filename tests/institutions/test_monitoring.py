@@ -89,7 +89,10 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
             finally:
                 for pid in pids:
                     os.kill(pid, signal.SIGCONT)
-    assert (status.code, status.data.splitlines()[0]) == (1, "A is connecting: it hears too few validators; missing: B")
+    assert (status.code, status.data.splitlines()[0]) == (
+        1,
+        "A is connecting: it hears from too few validators; missing: B",
+    )
     assert (doctor.code, check_of(doctor.data, "health")["ok"]) == (1, False)
     regions = check_of(doctor.data, "regions")
     assert "by the validators at height" in regions["found"]

@@ -75,7 +75,7 @@ def test_a_record_inside_a_row_or_response_grows_without_changing_its_bytes():
     assert row.encode() == encode(values)
     assert Agreement.decode(row.encode()) == row
     assert reader_of(Agreement)(Fields(values, what="row", count=3, version=1)) == row
-    with pytest.raises(PeerFault, match="first form that holds it"):
+    with pytest.raises(PeerFault, match="earliest schema that can hold it"):
         reader_of(Agreement)(Fields(((1, ""), ()), what="row", count=2))
 
 

@@ -53,12 +53,12 @@ def test_a_trace_is_played_as_it_stands(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("text", ["", "fixed:", "fixed:0", "fixed:-3", "poisson:x", "ramp:0-0", "burst:5", "uniform:5"])
 def test_other_words_are_refused_with_the_ways_there_are(text: str) -> None:
-    with pytest.raises(InvalidInput, match="no way to arrive"):
+    with pytest.raises(InvalidInput, match="not an arrival pattern"):
         Arrivals.parse(text)
 
 
 @pytest.mark.parametrize(
-    ("content", "what"), [("1\nx\n", "no number"), ("2\n1\n", "ascend"), ("", "empty"), ("-1", "ascend")]
+    ("content", "what"), [("1\nx\n", "not a number"), ("2\n1\n", "ascend"), ("", "empty"), ("-1", "ascend")]
 )
 def test_a_bad_trace_is_refused_by_its_line(tmp_path: Path, content: str, what: str) -> None:
     (tmp_path / "moments").write_text(content)

@@ -351,7 +351,7 @@ async def test_who_asks_without_end_and_takes_no_answer_is_left() -> None:
     async def listen() -> None:
         with pytest.raises(trio.BrokenResourceError) as caught:
             await ours.receive_some()
-        assert "asks for answers without end" in str(caught.value.__cause__)
+        assert "without reading the answers" in str(caught.value.__cause__)
         ours.close()
 
     await together(ask, listen)

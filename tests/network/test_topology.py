@@ -94,9 +94,13 @@ def test_nodes_are_told_in_the_order_of_the_file() -> None:
         ('[[links]]\nbetween = ["a", "a"]', "between 'a' and itself", ""),
         ('[regions.tokyo]\nnodes = ["A"]\n[[links]]\nbetween = ["tokio", "tokyo"]', "'tokio'", "Did you mean tokyo?"),
         ('[regions.tokyo]\nnodes = ["A"]\n[[links]]\nbetween = ["A", "tokyo"]', "two regions or between two nodes", ""),
-        ('[regions.tokyo]\nnodes = ["A"]\n[regions.paris]\nnodes = ["A"]', "stands in region 'tokyo' and in", ""),
+        ('[regions.tokyo]\nnodes = ["A"]\n[regions.paris]\nnodes = ["A"]', "is in both region 'tokyo' and", ""),
         ('[regions.tokyo]\nnodes = ["tokyo"]', "the name of a node and of a region", ""),
-        ('[regions.tokio]\nnodes = ["A"]\n[regions.paris]\nnodes = ["B"]', "how far it is", "Did you mean tokyo?"),
+        (
+            '[regions.tokio]\nnodes = ["A"]\n[regions.paris]\nnodes = ["B"]',
+            "no latency is given",
+            "Did you mean tokyo?",
+        ),
         ("= 3", "is not TOML", ""),
     ],
 )

@@ -38,8 +38,8 @@ def test_a_trace_may_end_in_the_middle_of_a_line_and_say_that_it_is_full() -> No
 @pytest.mark.parametrize(
     ("text", "what"),
     [
-        ("", "not a trace of the form p2pledger.trace/1"),
-        (header_line("a", KEY).replace("trace/1", "trace/2"), "not a trace of the form p2pledger.trace/1"),
+        ("", "not a trace with schema p2pledger.trace/1"),
+        (header_line("a", KEY).replace("trace/1", "trace/2"), "not a trace with schema p2pledger.trace/1"),
         (header_line("a", KEY) + "1,made,block,xyz,1,\n", "damaged"),
         (header_line("a", KEY) + f"1,made,bundle,{BATCH.hex()},1,\n", "damaged"),
         (header_line("a", KEY) + "full of nonsense\n", "damaged"),

@@ -60,5 +60,5 @@ def test_what_is_no_day(text: str) -> None:
      "2026-02-30T10:00Z", "tomorrow"],
 )  # fmt: skip
 def test_what_is_no_moment(text: str) -> None:
-    with pytest.raises(ValueError, match=r"not a moment|not a day|before 1970"):
+    with pytest.raises(ValueError, match=r"not a time|not a day|before 1970"):
         time_of_text(text)

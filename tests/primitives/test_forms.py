@@ -123,7 +123,7 @@ def test_texts_ascend_by_their_bytes_not_by_their_length() -> None:
         if good:
             assert field.read(fields) == words
         else:
-            with pytest.raises(PeerFault, match="does not ascend"):
+            with pytest.raises(PeerFault, match="not in ascending order"):
                 field.read(fields)
 
 
@@ -187,9 +187,9 @@ def test_what_somebody_sent_is_a_fault_and_what_was_stored_a_broken_state() -> N
     with pytest.raises(PeerFault, match="an integer up to 1") as caught:
         reader_of(Inner)(Fields((2, "red"), what="inner", count=2))
     assert caught.value.code == "malformed"
-    with pytest.raises(PeerFault, match="none of red"):
+    with pytest.raises(PeerFault, match="not one of red"):
         reader_of(Inner)(Fields((1, "blue"), what="inner", count=2))
-    with pytest.raises(AssertionError, match="the state is broken: 2 is no Side"):
+    with pytest.raises(AssertionError, match="the state is broken: 2 is not a valid Side"):
         restorer_of(Inner)(2, "red")
 
 

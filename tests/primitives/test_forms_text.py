@@ -157,7 +157,7 @@ REFUSED: list[tuple[f.Field, Any, str]] = [
     (f.Text("name"), "n" * 65, "a text of 1 to 64 bytes"),
     (f.Text("name"), "", "a text of 1 to 64 bytes"),
     (f.Text("name"), "\ud800", "a text of 1 to 64 bytes"),
-    (f.SigningPolicy("policy"), f"2 of {KEY.hex()}", "not possible"),
+    (f.SigningPolicy("policy"), f"2 of {KEY.hex()}", "not valid"),
     (f.SigningPolicy("policy"), "2 of alice", "a policy such as"),
     (PAIR, "CNY@ICBC", "It has asset, amount"),
     (PAIR, "asset=CNY@ICBC,amuont=1", "Did you mean amount?"),
@@ -168,12 +168,12 @@ REFUSED: list[tuple[f.Field, Any, str]] = [
     (PAIR, 7, "It has asset, amount"),
     (f.ListOf("pairs", PAIR), "CNY@ICBC,1;CNY@ICBC,1.005", r"pairs 2\): |in pairs 2"),
     (f.ListOf("days", f.Day("day"), most=1), "2026-03-03,2026-03-02", "has 2 items, not 0 to 1"),
-    (f.ListOf("days", f.Day("day"), ascending=True), "2026-03-03,2026-03-03", "twice"),
+    (f.ListOf("days", f.Day("day"), ascending=True), "2026-03-03,2026-03-03", "duplicate"),
     (f.ListOf("days", f.Day("day")), 7, "a list of 0 to 256, separated by commas, each a day"),
     (HALF_DAYS, "2026-12-24", "field cut_off_minute is missing"),
     (HALF_DAYS, "2026-12-24 noon", "a time of day such as 09:00"),
     (HALF_DAYS, "2026-12-24 12:30 11:00 10:00", "such as '2026-12-24 12:30'"),
-    (HALF_DAYS, "2026-12-24 12:30, 2026-12-24 14:00", "names something twice"),
+    (HALF_DAYS, "2026-12-24 12:30, 2026-12-24 14:00", "contains a duplicate"),
 ]
 
 

@@ -59,10 +59,10 @@ def test_json_is_read_from_any_of_them_and_says_what_is_wrong() -> None:
         assert json_of(data, "file.json", "proposal") == {"name": "上海", "weight": 2}
     for wrong, why in (
         (text.replace(",", ""), "line 3 column 2"),
-        ('{"weight": 1, "weight": 2}', "'weight' stands twice in one object"),
+        ('{"weight": 1, "weight": 2}', "'weight' appears twice in one object"),
         ("[" * 100_000, "64 levels deep"),
     ):
-        with pytest.raises(InvalidInput, match="this is no proposal") as caught:
+        with pytest.raises(InvalidInput, match="this is not a valid proposal") as caught:
             json_of(wrong.encode(), "file.json", "proposal")
         assert why in caught.value.why
 
@@ -93,10 +93,10 @@ def test_an_empty_file_is_told_as_one() -> None:
 def test_values_of_json_are_what_they_should_be() -> None:
     assert (whole_number(3, "n"), whole_number(3.0, "n"), text_value("上海", "name")) == (3, 3, "上海")
     for wrong in (3.5, "3", True, None, float("nan"), float("inf")):
-        with pytest.raises(ValueError, match=r"weight is .*, which is no whole number"):
+        with pytest.raises(ValueError, match=r"weight is .*, which is not a whole number"):
             whole_number(wrong, "weight")
     for wrong in (None, "", "  ", 3):
-        with pytest.raises(ValueError, match="no text"):
+        with pytest.raises(ValueError, match="not text"):
             text_value(wrong, "name")
 
 

@@ -78,15 +78,15 @@ def test_numbers_keep_their_meaning_and_say_it(read: Reader, given: str | int, v
         (read_time, "2026-03-02", "has no time of day"),
         (read_time, "01/02/2024 10:00 UTC", "may mean"),
         (read_time_of_day, "0900", "write it with a colon"),
-        (read_time_of_day, "24:01", "no time of day"),
-        (read_time_of_day, "9 am", "no time of day"),
+        (read_time_of_day, "24:01", "not a time of day"),
+        (read_time_of_day, "9 am", "not a time of day"),
         (read_time_of_day, "1441", "more than the minutes of a day"),
         (read_weekday, "7", "no weekday"),
         (read_weekday, "someday", "no weekday"),
-        (read_utc_offset, "-330", "no offset"),  # three and a half hours, or five and a half
-        (read_utc_offset, "+25:00", "no offset"),
-        (read_utc_offset, "2881", "no offset"),
-        (read_utc_offset, "CET", "no offset"),
+        (read_utc_offset, "-330", "not an offset"),  # three and a half hours, or five and a half
+        (read_utc_offset, "+25:00", "not an offset"),
+        (read_utc_offset, "2881", "not an offset"),
+        (read_utc_offset, "CET", "not an offset"),
     ],
 )
 def test_what_may_mean_two_things_is_refused(read: Reader, given: str, words: str) -> None:

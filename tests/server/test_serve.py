@@ -270,7 +270,7 @@ async def test_a_bug_in_an_answer_costs_the_answer(tmp_path: Path, monkeypatch: 
     config = make_directory(tmp_path, genesis, 0)
     async with running(config) as [server], connect(server, genesis) as client:
         for ask in (partial(client.settled, 1), partial(client.simulate, signed(genesis, 1, Issue(CASH, BANK, 1))[1])):
-            with pytest.raises(RequestFailed, match="by a fault of its program: ZeroDivisionError") as caught:
+            with pytest.raises(RequestFailed, match="an internal error: ZeroDivisionError") as caught:
                 await ask()
             assert caught.value.code == "failed"
         assert (await client.status()).final_height == 0

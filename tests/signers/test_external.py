@@ -34,7 +34,7 @@ def test_the_example_signs_like_the_key_and_sees_what_it_signs(tmp_path: Path) -
         replace(body, operations=(Pay(bytes(32), bytes(32), 1),)).sign([signer])
     with pytest.raises(SignerFailed, match="operation 46 is not allowed"):
         replace(body, operations=(SignDraft(bytes(32), bytes(32)),)).sign([signer])
-    with pytest.raises(SignerFailed, match="does not fit the message"):
+    with pytest.raises(SignerFailed, match="does not match the message"):
         signer.sign(body.message)
     assert body.sign([signer]) == body.sign([KEY])
     messages = [bytes([number]) for number in range(40)]

@@ -105,5 +105,5 @@ def test_the_equivocator_proposes_two_blocks_for_one_view() -> None:
 
 def test_an_unknown_villain_is_refused() -> None:
     small = SmallWorld()
-    with pytest.raises(ValueError, match="no villain is called 'bazaar'"):
+    with pytest.raises(ValueError, match="no Byzantine node of kind 'bazaar'"):
         disguise("bazaar", small.puppet(0), small.genesis, small.machines[0].keypair, small.weather.chance)

@@ -358,5 +358,5 @@ def test_clocks_may_differ() -> None:
 @pytest.mark.parametrize("effect", [Event(), None])
 def test_an_unknown_effect_is_a_bug(effect: object) -> None:
     small = SmallWorld()
-    with pytest.raises(AssertionError, match="no effect of a peer"):
+    with pytest.raises(AssertionError, match="not an effect of a peer"):
         small.make(0, effect)  # type: ignore[arg-type]

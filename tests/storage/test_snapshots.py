@@ -80,7 +80,7 @@ def test_a_snapshot_torn_anywhere_falls_back_to_the_older_one(snapshots: Snapsho
         assert snapshot.height == 1
         assert len(notes) == 1
         assert path.name in notes[0]
-        assert "passed over" in notes[0]
+        assert "is skipped" in notes[0]
 
 
 def test_a_changed_byte_anywhere_falls_back_to_the_older_one(snapshots: Snapshots) -> None:
@@ -134,7 +134,7 @@ def test_an_unknown_version_and_another_network_are_refused_by_name(snapshots: S
     path = snapshots.paths()[0]
     form = b"p2plsnap" + bytes([0, 0, 0, 9])
     path.write_bytes(form + sha256(form).digest()[:8] + b"whatever version nine has here")
-    with pytest.raises(UnknownFormat, match=f"{path.stem}.snapshot has format version 9; 1 is known here"):
+    with pytest.raises(UnknownFormat, match=f"{path.stem}.snapshot has format version 9; this program supports 1"):
         snapshots.newest()
 
 

@@ -40,7 +40,7 @@ _AROUND_A_RUN_S: Final = 15.0
 """Seconds that a run takes beside its window and its orders, before any was seen: it starts, drains, agrees, ends."""
 _PREPARED_PER_S: Final = 15_000.0
 """Orders a second that are signed before the window, and counted again behind it, on a busy machine."""
-NO_TIME: Final = "not measured: a quick measurement has ten minutes"
+NO_TIME: Final = "not measured: a quick measurement is limited to ten minutes"
 """Why a size has no figures."""
 Start = Callable[[Plan, float | None], dict[str, Any]]
 """Runs a plan in a fresh process, within so many seconds, keeps the run, and gives its values. P2PLedgerError with the

@@ -102,7 +102,7 @@ def luck_of(found: Sequence[Saturated], size_bytes: int, slot_ms: float) -> dict
     if d90_ms is None or d90_ms > interval_ms:
         why.append("90 % do not know a block before the next")
     if stale is None or stale > _MOST_STALE:
-        why.append("more than 1 % of the blocks find a rival")
+        why.append("more than 1 % of the blocks have a competing block")
         if whole and slot_ms:
             at_once = fmean(stale_share([curve[0], (0.001, 1.0)], interval_ms, slot_ms) for curve in whole)
             if at_once > _MOST_STALE:

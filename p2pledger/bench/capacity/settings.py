@@ -47,9 +47,9 @@ class Settings:
     def check(self) -> Settings:
         """InvalidInput or BadConfiguration where it cannot be run."""
         if len(self.sizes) < 2 or list(self.sizes) != sorted(set(self.sizes)) or self.sizes[0] < 16_384:
-            raise InvalidInput("two sizes at least, ascending, of 16,384 bytes or more", code="usage")
+            raise InvalidInput("at least two ascending sizes of 16,384 bytes or more are required", code="usage")
         if not 0 < self.objective_ms < inf:
-            raise InvalidInput("the objective must be positive, and end", code="usage")
+            raise InvalidInput("the objective must be positive and finite", code="usage")
         self.plan.check()
         for size_bytes in self.sizes:
             sized(self.plan, size_bytes).cluster_parameters().check()

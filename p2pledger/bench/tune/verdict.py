@@ -122,7 +122,7 @@ def _objective(
 ) -> tuple[str, str]:
     goal = f"The objective (p{settings.percentile:g} within {settings.objective_ms:,g} ms at {settings.rate:,g}/s)"
     if chosen is None or not chosen.is_correct:
-        return "unknown", f"{goal} cannot be judged: that takes {MIN_PAIRS} confirming runs, all correct."
+        return "unknown", f"{goal} cannot be assessed: that takes {MIN_PAIRS} confirming runs, all correct."
     measured = f"{chosen}{'' if chosen.is_sustained else ', and the backlog grows'}"
     if chosen.is_sustained and max(chosen.runs_ms) <= settings.objective_ms:
         return "met", f"{goal} is met: {measured}."

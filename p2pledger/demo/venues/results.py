@@ -72,7 +72,7 @@ async def result_of(client: Client, way: Way, seed: int, sent: Sequence[Sent], r
     findings = []
     settled = [each.trade for each in ended if each.is_settled]
     if len(ended) != len(sent) or settled != [trade for batch in way.batches(seed) for trade in batch]:
-        findings.append("other trades have settled or ended than should have")
+        findings.append("the settled or ended trades differ from the expected ones")
     if figures.credit.used != figures.credit.freed:
         findings.append("credit is still in use")
     if way.closes and figures.cash_moved != await _cash_netted(client, way):

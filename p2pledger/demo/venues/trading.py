@@ -142,7 +142,7 @@ class _Days:
                 if due_ms > self._now_ms():
                     return
                 await trio.sleep(_LOOK_AGAIN_S)
-        raise P2PLedgerError(f"what is due at {self._clock} was not done within {_PATIENCE_S:g} s", code="timeout")
+        raise P2PLedgerError(f"the tasks due at {self._clock} did not finish within {_PATIENCE_S:g} s", code="timeout")
 
     async def _send(self, acts: Sequence[Act]) -> int:
         """Returns the milliseconds until all were final."""

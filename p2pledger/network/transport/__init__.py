@@ -1,4 +1,4 @@
-"""Moves frames: sockets, TLS, handshakes, queues. All of this floor that waits.
+"""Moves frames: sockets, TLS, handshakes, queues. This is the only part of the layer that does I/O.
 
 sessions.py    all sessions of one node: listens, dials, writes for many
 opening.py     from an address to an open session

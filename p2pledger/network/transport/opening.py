@@ -96,7 +96,7 @@ async def open_session(
                 while (payload := reader.next_payload()) is None:
                     data = await stream.receive_some()
                     if not data:
-                        raise CannotConnect("the other end hung up during the handshake", where=address)
+                        raise CannotConnect("the other end closed the connection during the handshake", where=address)
                     reader.feed(data)
                 answer = handshake.receive(payload)
                 if answer is not None:
@@ -129,7 +129,7 @@ async def open_session(
         raise
     except (*GONE, OSError) as broken:
         code = "tls_failed" if isinstance(broken.__cause__, ssl.SSLError) else None
-        error = CannotConnect("the handshake broke off", where=address, why=reason_of(broken), code=code)
+        error = CannotConnect("the handshake was interrupted", where=address, why=reason_of(broken), code=code)
         tell("handshake_failed", error)
         stream.close()
         raise error from None

@@ -280,7 +280,7 @@ class Session:
                 # All sessions of a process look at the same moments, which costs one wake-up.
                 await trio.sleep_until((trio.current_time() // LOOK_EVERY_S + 1) * LOOK_EVERY_S)
                 if silence_ms := silent_ms(self._stream.socket):
-                    self._hung_up(f"the other machine has answered nothing for {silence_ms // 1_000} s")
+                    self._hung_up(f"the other machine has not responded for {silence_ms // 1_000} s")
 
     def _hung_up(self, sentence: str) -> None:
         self.end("closed", sentence)
@@ -414,7 +414,7 @@ class Session:
         self.counters.bytes_out += size_bytes
         self._is_shorter()
         if self._stream.enciphered_bytes > tls.KEY_LIMIT_BYTES:
-            self.end("renewed", "its key has enciphered enough; the next session has a new one")
+            self.end("renewed", "the session key has reached its usage limit; the next session gets a new one")
 
     def _is_shorter(self) -> None:
         if self._sent is not None:

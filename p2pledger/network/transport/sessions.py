@@ -57,7 +57,7 @@ _FIRST_RETRY_S: Final = 0.1
 """Pause after the first call that failed; each one is twice as long as the one before."""
 _LAST_RETRY_S: Final = 3.0
 """Longest pause between two calls."""
-_SHUNNED: Final = ("shunned", "this node was told to have no session with that one")
+_SHUNNED: Final = ("shunned", "this node is configured to block that peer")
 """Code and sentence for nodes with which there is to be no session."""
 MAX_HANDSHAKES: Final = 64
 """Most handshakes with callers at the same time; the others wait."""

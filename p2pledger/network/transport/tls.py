@@ -244,7 +244,7 @@ class TlsStream:
         self._answers_bytes += size_bytes
         try:
             if not self._push() and self._answers_bytes > _ANSWERS_LIMIT_BYTES:
-                self._fault = ssl.SSLError("the other end asks for answers without end and takes none")
+                self._fault = ssl.SSLError("the other end keeps sending TLS requests without reading the answers")
         except GONE:
             pass  # The next read or write meets it too; what was deciphered is still handed out.
 

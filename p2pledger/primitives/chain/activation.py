@@ -30,8 +30,8 @@ _MOST_APPROVALS: Final = 1_024
 def may_exist(version: int) -> bool:
     """Whether a block may have this rules version: a known one, or one of a newer program.
 
-    Its header has the same form in any case. So who cannot execute it still sees that a quorum has moved on, and stops
-    for that reason, instead of taking everybody else for faulty.
+    Its header has the same schema in any case. So a node that cannot execute it still sees that a quorum has moved on,
+    and stops for that reason, instead of taking everybody else for faulty.
     """
     return version in RULES_VERSIONS or version > NEWEST_RULES
 

@@ -58,8 +58,9 @@ class Header:
     protocol_version: int = PROTOCOL_VERSION
     """The rules version by which the block is executed (``activation.py``)."""
     proof: bytes = b""
-    """What shows that the proposer may build here; which form it has, the engine says. Last, so that a search for a
-    nonce need not encode the header again."""
+    """Proves that the proposer may build here, in the engine's own format. It comes last, so that a nonce search need
+    not encode the header again.
+    """
     id: bytes = field(init=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -88,7 +89,7 @@ class Header:
 
     @classmethod
     def of(cls, values: object) -> Header:
-        """PeerFault ``malformed`` or ``unknown_version`` unless the decoded array has the right form."""
+        """Read a decoded array. Raises PeerFault ``malformed`` or ``unknown_version``."""
         fields = Fields(values, what="header", count=14, version=1)
         header = cls(
             fields.binary("network_id", 8),
@@ -137,7 +138,7 @@ class Block:
 
     @classmethod
     def decode(cls, data: bytes) -> Block:
-        """PeerFault for bad form, and where ``batches_root`` does not commit to exactly these digests."""
+        """Raises PeerFault if it is malformed, or ``batches_root`` does not commit to exactly these digests."""
         values = decode(data, limit_bytes=MAX_BLOCK_BYTES, what="block")
         if core.has_shape(values, _BLOCK):
             header, digests, seal = Header(*values[0][1:]), values[1], values[2]
@@ -161,7 +162,7 @@ def _check_version(header: Header) -> None:
 
 def _check_digests(header: Header, digests: tuple[bytes, ...]) -> None:
     if len(set(digests)) != len(digests):
-        raise PeerFault("a digest stands twice in a block", code="duplicate_batch")
+        raise PeerFault("a digest appears twice in a block", code="duplicate_batch")
     if core.merkle_root(digests) != header.batches_root:
         raise PeerFault("batches_root does not match the digests", code="bad_batches_root")
 

@@ -83,7 +83,7 @@ class Evidence:
 
     @classmethod
     def decode(cls, data: bytes) -> Evidence:
-        """PeerFault for bad form; the statements are not looked into."""
+        """Raises PeerFault if it is malformed. The statements are not examined."""
         values = decode(data, limit_bytes=_MAX_EVIDENCE_BYTES, what="evidence")
         fields = Fields(values, what="evidence", count=4, version=1)
         kind = fields.integer("kind")
@@ -106,7 +106,8 @@ def sealed_header(block: Block) -> bytes:
 def confirmed_heights(header: Header) -> range:
     """The heights that a sealed header confirms on its chain: from the first field of its proof up to its own.
 
-    Empty where the proof names none (``[confirm_from, ...]`` with one above the own height, or another engine's form).
+    Empty where the proof names none (``[confirm_from, ...]`` with one above the own height, or another engine's
+    format).
     """
     try:
         proof = decode(header.proof, limit_bytes=len(header.proof), what="proof")

@@ -119,7 +119,7 @@ class Stake:
 
 @dataclass(frozen=True)
 class Genesis:
-    """Equal values give equal hashes, whatever they were read from. ``check`` before use."""
+    """The founding configuration of a network. Equal values give equal hashes. Call ``check`` before use."""
 
     name: str
     time_ms: int
@@ -137,7 +137,7 @@ class Genesis:
     """The restarts that the holder of this genesis has accepted, oldest first."""
 
     def check(self) -> Genesis:
-        """BadConfiguration, naming the entry, where the genesis contradicts itself."""
+        """Raise BadConfiguration, naming the entry, if the genesis is inconsistent."""
         self.parameters.check()
         if self.profile not in PROFILES:
             raise BadConfiguration(f"profile {self.profile!r} is not known", hint=f"Known: {', '.join(PROFILES)}")
@@ -176,9 +176,11 @@ class Genesis:
             try:
                 register_code(register.code)
             except InvalidInput as error:
-                raise BadConfiguration("a register has an impossible code", why=str(error)) from None
+                raise BadConfiguration("a register has an invalid code", why=str(error)) from None
             if register.depository not in names:
-                raise BadConfiguration(f"register {register.code} is kept by {register.depository!r}, no member")
+                raise BadConfiguration(
+                    f"register {register.code} is kept by {register.depository!r}, who is not a member"
+                )
         self._check_money()
         return self
 
@@ -192,14 +194,16 @@ class Genesis:
         if self.profile == "public" and not self.parameters.least_fee:
             raise BadConfiguration("a public network needs a fee", why="otherwise spam is free", hint="Set least_fee")
         if self.profile == "public" and not (self.parameters.block_reward or self.money):
-            raise BadConfiguration("nobody could ever pay a fee", hint="Set block_reward, or give somebody money")
+            raise BadConfiguration(
+                "no account could ever pay a fee", hint="Set block_reward, or give an account native money"
+            )
         if self.engine in _STAKED_ENGINES and not self.stakes:
             raise BadConfiguration(f"engine {self.engine} needs stakes", why="nobody could produce the first block")
         known = {member.account for member in self.members} | self.key_accounts.keys()
         given = [(entry.account, entry.amount) for entry in self.money]
         for account, amount in given + [(stake.account, stake.amount) for stake in self.stakes]:
             if account not in known:
-                raise BadConfiguration(f"money is given to account {account.hex()}, which nobody opens")
+                raise BadConfiguration(f"money is given to account {account.hex()}, which the genesis does not open")
             if not 0 < amount <= U64_MAX:
                 raise BadConfiguration(f"account {account.hex()} is given {amount}")
         if any(len(stake.key) != 32 for stake in self.stakes):
@@ -211,12 +215,12 @@ class Genesis:
 
     @property
     def issued(self) -> int:
-        """The native money that is there from the beginning, free and staked."""
+        """The initial supply of native money, free and staked."""
         return sum(entry.amount for entry in self.money) + sum(entry.amount for entry in self.stakes)
 
     @property
     def key_accounts(self) -> dict[bytes, bytes]:
-        """account -> key: the accounts that belong to the keys of validators and stakes."""
+        """The accounts of validator and stake keys, as a mapping from account to key."""
         keys = [seat.key for seat in self.validators] + [stake.key for stake in self.stakes]
         return {account_of_key(key): key for key in keys}
 
@@ -236,7 +240,7 @@ class Genesis:
             raise BadConfiguration("this network cannot be restarted", code="bad_restart")
         restart.check(self.hash, len(self.restarts) + 1, self.parameters.epoch_blocks)
         if self.restarts and restart.base_height < self.restarts[-1].header.height:
-            raise BadConfiguration("a restart begins below the one before it", code="bad_restart")
+            raise BadConfiguration("a restart begins below the previous restart", code="bad_restart")
         restarted = replace(self, restarts=(*self.restarts, restart))
         vars(restarted)["founding"] = self.founding  # Its hash is computed once.
         return restarted
@@ -244,7 +248,7 @@ class Genesis:
     def vouches_for(self, restart: Restart) -> bool:
         """Return whether more than a third of the founders signed a restart, with the keys that this genesis names.
 
-        Only a node knows the present members. This is all that others can check, and it outlasts most changes of keys.
+        Only a node knows the current members, so this is all that others can check. It survives most key changes.
         """
         return 3 * len(restart.approving({member.name: member.policy for member in self.members})) > len(self.members)
 
@@ -257,7 +261,7 @@ class Genesis:
         return next((restart for restart in self.restarts if restart.header.height == height), None)
 
     def excludes(self, header: Header) -> bool:
-        """Return whether a restart has abandoned this block. A closing block is no part of any chain."""
+        """Return whether a restart has abandoned this block. A closing block is not part of any chain."""
         is_closing = header.height > (header.epoch + 1) * self.parameters.epoch_blocks
         return not is_closing and any(restart.excludes(header) for restart in self.restarts)
 
@@ -284,7 +288,7 @@ class Genesis:
 
     @classmethod
     def decode(cls, data: bytes) -> Genesis:
-        """PeerFault for bad form, BadConfiguration for contradictions."""
+        """Decode a genesis. Raises PeerFault if it is malformed, and BadConfiguration if it is inconsistent."""
         values = decode(data, limit_bytes=_MAX_GENESIS_BYTES, what="genesis")
         if type(values) is not tuple or values[:1] != (_RESTARTED,) or len(values) != 3:
             return cls._decode_founding(data, values)
@@ -294,7 +298,7 @@ class Genesis:
         for row in entry.array("restarts", most=MAX_RESTARTS):
             genesis = genesis.restarted(Restart.of(row))
         if not genesis.restarts:
-            raise PeerFault("the genesis is not written in its one canonical form", code="malformed")
+            raise PeerFault("the genesis is not canonically encoded", code="malformed")
         return genesis
 
     @classmethod
@@ -353,7 +357,7 @@ class Genesis:
         genesis.check()
         if genesis.encode() != data:
             # Its hash would depend on who reads it: validators stand in the order of their keys, roles are texts.
-            raise PeerFault("the genesis is not written in its one canonical form", code="malformed")
+            raise PeerFault("the genesis is not canonically encoded", code="malformed")
         return genesis
 
     @cached_property

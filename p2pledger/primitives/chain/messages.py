@@ -126,7 +126,7 @@ class Message(Formed):
 
     @classmethod
     def read(cls, fields: Fields) -> Self:
-        """From the fields after the type. PeerFault ``malformed`` unless they have the message's form."""
+        """Read the fields after the type. Raises PeerFault ``malformed`` unless they match the schema."""
         return cls(*read_fields(cls.form, fields))
 
 
@@ -223,7 +223,8 @@ class WantChain(Message):
 class Chain(Message):
     """Final blocks in order of height, and a finalisation certificate of the last one, which proves them all.
 
-    In the chain family there is no certificate (the field is empty): each block is judged as if it had been announced.
+    In the chain family there is no certificate (the field is empty): each block is validated as if it had been
+    announced.
     """
 
     type: ClassVar[int] = 20
@@ -331,7 +332,7 @@ class PayloadHead(Message):
     def check(self) -> None:
         is_large = self.size_bytes > MAX_SMALL_PAYLOAD_BYTES
         if not is_large or len(self.pieces) != 32 * -(-self.size_bytes // PIECE_BYTES):
-            raise PeerFault("a payload's head does not have the pieces of its size", code="malformed")
+            raise PeerFault("the number of pieces in a payload's head does not match its size", code="malformed")
 
 
 @dataclass(frozen=True, slots=True)
@@ -382,7 +383,7 @@ class WantAddresses(Message):
 
 @dataclass(frozen=True, slots=True)
 class Addresses(Message):
-    """Where others may listen: ``ip (4 or 16) || port (2)`` each. What they are worth, the receiver judges."""
+    """Addresses at which peers may listen, each ``ip (4 or 16) || port (2)``. The receiver need not trust them."""
 
     type: ClassVar[int] = 47
     addresses: Annotated[tuple[bytes, ...], within(0, MAX_ADDRESSES)]

@@ -128,8 +128,9 @@ class Parameters:
     difficulty_window: int = 45
     """Blocks by which pow and pos adjust their difficulty."""
     due_per_block: int = 1_024
-    """What due work may cost in one block: a settlement costs its legs, a contract 8 and more, other work 1; the rest
-    carries over."""
+    """The budget of one block for scheduled tasks. A settlement costs its legs, a contract 8 or more, and any other
+    task 1. Remaining tasks carry over.
+    """
     retention_days: Annotated[int, since(5)] = 0
     """Business days for which finished records stay in the state; 0 = for ever."""
     duplicate_window_days: Annotated[int, since(5)] = 0
@@ -146,11 +147,13 @@ class Parameters:
                 raise BadConfiguration(f"parameter {item.name} must be {kind}, not {value!r}")
         if not self.max_transaction_bytes + BATCH_OVERHEAD_BYTES <= self.max_batch_bytes <= self.block_bytes:
             raise BadConfiguration(
-                "the limits do not nest",
+                "the size limits are inconsistent",
                 why=f"max_transaction_bytes + {BATCH_OVERHEAD_BYTES} <= max_batch_bytes <= block_bytes must hold",
             )
         if self.max_block_batches > MOST_BLOCK_BATCHES:
-            raise BadConfiguration(f"max_block_batches exceeds {MOST_BLOCK_BATCHES}", why="a block must fit its 64 KiB")
+            raise BadConfiguration(
+                f"max_block_batches exceeds {MOST_BLOCK_BATCHES}", why="a block must fit into 64 KiB"
+            )
         if self.max_batch_bytes > 1_000_000:
             raise BadConfiguration("max_batch_bytes exceeds 1,000,000", why="a batch must fit one frame of 1 MiB")
         if self.max_signatures > self.max_batch_signatures:
@@ -161,7 +164,7 @@ class Parameters:
             raise BadConfiguration("view_timeout_cap_ms is below view_timeout_ms")
         if self.delegates * self.epoch_rounds > _MOST_EPOCH_SLOTS:
             raise BadConfiguration(
-                f"an epoch of delegates x epoch_rounds has more than {_MOST_EPOCH_SLOTS:,} slots",
+                f"an epoch (delegates x epoch_rounds) has more than {_MOST_EPOCH_SLOTS:,} slots",
                 why="they are counted one by one",
             )
         for name, most, why in _BOUNDS:

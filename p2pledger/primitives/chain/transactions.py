@@ -319,28 +319,28 @@ class Transaction:
 
     @classmethod
     def read(cls, values: Value) -> Transaction:
-        """From the array of a body. PeerFault where it is none."""
+        """Read a transaction from its decoded array. Raises PeerFault if it is malformed."""
         body = Fields(values, what="transaction body", count=7, version=1)
         network_id, valid_until = body.binary("network_id", 8), body.integer("valid_until")
         salt, fee_payer = body.binary("salt", 16), body.binary("fee_payer", 32)
         max_fee, rows = body.integer("max_fee"), body.array("operations", most=2**16)
         if not rows:
-            raise PeerFault("a transaction without operations", code="malformed")
+            raise PeerFault("a transaction has no operations", code="malformed")
         return cls(network_id, valid_until, salt, fee_payer, tuple(read_operation(row) for row in rows), max_fee)
 
     def sign(self, keypairs: Iterable[Keypair]) -> bytes:
-        """The canonical signed transaction, ready to be submitted."""
+        """Sign the transaction, and return its canonical bytes, ready to submit."""
         body = self.encode()
         message = TRANSACTION_SIGN_TAG + tagged_hash(TRANSACTION_TAG, body)
         return _with_signatures(body, {one.public_key: one.sign_transaction(message, body) for one in keypairs})
 
     @property
     def message(self) -> bytes:
-        """What its signers sign."""
+        """The message that its signers sign."""
         return TRANSACTION_SIGN_TAG + self.id
 
     def signed(self, signatures: Mapping[bytes, bytes]) -> bytes:
-        """As ``sign`` makes it, from signatures by public key that were made elsewhere."""
+        """Like ``sign``, but with signatures that were made elsewhere, given by public key."""
         return _with_signatures(self.encode(), signatures)
 
 
@@ -362,9 +362,10 @@ class SignedTransaction:
 
     @classmethod
     def decode(cls, data: bytes, *, limit_bytes: int = 65_536, known_id: bytes = b"") -> SignedTransaction:
-        """PeerFault (``malformed``, ``too_large``, ``unknown_version``, ``unknown_operation``) for bad form.
+        """Decode a transaction. Raises PeerFault: ``malformed``, ``too_large``, ``unknown_version``,
+        ``unknown_operation``.
 
-        ``known_id``: the identifier, where a scan of the same bytes has told it.
+        ``known_id`` is the identifier, if a scan of the same bytes has already computed it.
         """
         fields = Fields(decode(data, limit_bytes=limit_bytes, what="transaction"), what="transaction", count=2)
         values, pairs = fields.array("body", most=7), fields.array("signatures", most=2**16)
@@ -375,12 +376,12 @@ class SignedTransaction:
             signatures.append((entry.binary("public_key", 32), entry.binary("signature", 64)))
         keys = [key for key, _ in signatures]
         if not keys or keys != sorted(set(keys)):
-            raise PeerFault("signatures must be there, ascending and unique by key", code="malformed")
+            raise PeerFault("signatures must be present, and ascending and unique by key", code="malformed")
         return cls(transaction, known_id or transaction.id, tuple(signatures))
 
 
 def delivery_versus_payment(
     *, seller: bytes, buyer: bytes, security: bytes, quantity: int, money: bytes, price: int
 ) -> Sequence[Operation]:
-    """The two legs of a trade: securities to the buyer, money to the seller, in one transaction or not at all."""
+    """Return the two legs of a trade: securities to the buyer, and money to the seller. Put both in one transaction."""
     return (Transfer(seller, buyer, security, quantity), Transfer(buyer, seller, money, price))

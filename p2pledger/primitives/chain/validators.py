@@ -80,7 +80,7 @@ class Validators:
         return self._index.get(key)
 
     def leader(self, view: int) -> int:
-        """The index of the validator who may propose in ``view``: in turn."""
+        """The index of the validator who may propose in ``view``, by round robin."""
         return view % len(self.members)
 
     def weight_of(self, signers: Iterable[int]) -> int:

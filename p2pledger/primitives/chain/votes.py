@@ -56,7 +56,7 @@ def _kind(fields: Fields) -> VoteKind:
 
 def _check_block(kind: int, block: bytes) -> None:
     if (kind == _NULLIFY) != (block == ZERO_HASH):
-        raise PeerFault("a nullify vote, and no other, names no block", code="malformed")
+        raise PeerFault("a vote must name a block unless it is a nullify vote, which must not", code="malformed")
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ class Vote:
 
     @classmethod
     def decode(cls, data: bytes) -> Vote:
-        """PeerFault for bad form; the signature is not checked here."""
+        """Raises PeerFault if it is malformed. The signature is not checked here."""
         values = decode(data, limit_bytes=_MAX_VOTE_BYTES, what="vote")
         if core.has_shape(values, _VOTE):
             _, epoch, view, number, block, signer, signature = values
@@ -128,7 +128,7 @@ class Certificate:
 
     @classmethod
     def decode(cls, data: bytes, *, repeats: bool = False) -> Certificate:
-        """PeerFault for bad form; weight and signatures are not checked here. ``repeats`` is for tests only."""
+        """Raises PeerFault if it is malformed. Weight and signatures are not checked. ``repeats`` is for tests."""
         values = decode(data, limit_bytes=_MAX_CERTIFICATE_BYTES, what="certificate")
         if core.has_shape(values, _CERTIFICATE):
             _, epoch, view, number, block, rows = values

@@ -1,4 +1,4 @@
-"""The operations of the securities market, by subject. Their forms: docs/reference/operations.md."""
+"""The operations of the securities market, by subject. Their schemas: docs/reference/operations.md."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     # Money, payments and links between registers, from 65.
     *MONEY_OPERATIONS,
     *LINK_OPERATIONS,
-    # Orders of authority, escrows, corporate actions and contracts, from 80.
+    # Regulatory orders, escrows, corporate actions and contracts, from 80.
     *ORDER_OPERATIONS,
     *ESCROW_OPERATIONS,
     *ACTION_OPERATIONS,

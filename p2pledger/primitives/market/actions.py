@@ -1,6 +1,6 @@
-"""Corporate actions: what an instrument pays to those who hold it, announced, paid in, and paid out by the ledger.
+"""Corporate actions: payments to an instrument's holders, which are announced, funded, and paid by the ledger.
 
-Rules: ``corporate_actions/servicing.py``; codes and forms: docs/reference/operations.md.
+Rules: ``corporate_actions/servicing.py``; codes and schemas: docs/reference/operations.md.
 """
 
 from __future__ import annotations
@@ -72,14 +72,14 @@ class AnnounceAction(Operation):
     """The holders at the end of this day are paid."""
     payment_day: Day
     calendar: Annotated[str, within(0, 16)] = ""
-    """Of the register, by its name: its clocks end the record day, and it settles on the payment day. Empty: UTC."""
+    """The register's calendar, which fixes the end of the record date and the payment time. Empty: UTC."""
     rounding: Rounding = Rounding.DOWN
     rate: Rate = NO_RATE
     days: Annotated[int, within(0, 100_000)] = 0
     year_days: Annotated[int, within(0, 100_000)] = 0
     """0: ``amount`` is paid as it is, whatever the rate."""
     ex_day: Day = 0
-    """Of a dividend: who buys from this day on buys without it. 0: the day after the record day."""
+    """The ex-date of a dividend: buyers from this day on do not get it. 0: the day after the record date."""
 
     @property
     def id(self) -> bytes:
@@ -128,7 +128,7 @@ class ServiceBond(Operation):
     terms: Annotated[bytes, within(1, 4_096)]
     """Their canonical bytes (docs/market/contracts.md)."""
     record_days: Annotated[int, within(1, 30)] = 1
-    """So many business days before a payment is its record day."""
+    """Business days from the record date to the payment date."""
     rounding: Rounding = Rounding.DOWN
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
     """Who is believed about rates: the next one where those before him are silent."""

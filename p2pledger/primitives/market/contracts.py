@@ -1,7 +1,7 @@
-"""Contracts on the ledger: what two parties agree on, what secures it, and the rates and prices that it is told.
+"""Contracts on the ledger: their agreement, their collateral, and published rates and prices.
 
-Rules: ``contracts/rules.py``; codes and forms: docs/reference/operations.md. What the terms of a contract
-are, and what follows from them, is in ``p2pledger/contracts``.
+Rules: ``contracts/rules.py``; codes and schemas: docs/reference/operations.md. Contract terms and their payments are
+implemented in ``p2pledger/contracts``.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Operations of escrow: units set aside for a beneficiary, who gets them when all conditions are met.
 
-Rules: ``escrow/rules.py``; codes and forms: docs/reference/operations.md.
+Rules: ``escrow/rules.py``; codes and schemas: docs/reference/operations.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Operations about trades that are late or settle in pieces: penalties, partial settlement, block allocation.
 
-Rules: ``fails/rules.py``; codes and forms: docs/reference/operations.md; the manual: docs/market/settlement-fails.md.
+Rules: ``fails/rules.py``; codes and schemas: docs/reference/operations.md; the manual: docs/market/settlement-fails.md.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ class SetFailRules(Operation):
     greatest_age: Annotated[int, within(0, 10_000)] = 0
     """For how many days a published price counts beyond its own."""
     buy_in_days: Annotated[int, within(0, 20)] = 4
-    """Business days from the settlement day to the buy-in; 0: there is none."""
+    """Business days from the settlement date to the buy-in; 0: there is none."""
     retry_minutes: Annotated[int, within(0, 1_440)] = 0
     """A failing trade is tried again so often until the cut-off, at least 5; 0: once a business day."""
 

@@ -1,9 +1,9 @@
 """Settlement instructions: who gives what to whom, on which day, and what the parties say to it afterwards.
 
-An instruction is a list of legs, each from one giver to one taker. It comes in one operation or in parts; whoever
-signs the first part makes it, and everybody who gives affirms the digest over days and legs in a transaction of his
-own. So an instruction can have far more legs and signers than one transaction holds, and is settled by one operation
-all the same.
+An instruction is a list of legs, each from one deliverer to one receiver. It comes in one operation or in parts;
+whoever signs the first part makes it, and everybody who gives affirms the digest over days and legs in a transaction of
+his own. So an instruction can have far more legs and signers than one transaction holds, and is settled by one
+operation all the same.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Operations of instruments: what one is, whether it is active, where it trades, and who may hold it.
 
 An asset becomes an *instrument* when its depository describes it. Rules, in ``ledger/market/conditions/``:
-``instruments/listing.py`` and ``holders.py``; codes and forms: docs/reference/operations.md.
+``instruments/listing.py`` and ``holders.py``; codes and schemas: docs/reference/operations.md.
 """
 
 from __future__ import annotations
@@ -53,17 +53,17 @@ class InstrumentStatus(IntEnum):
 
 
 def cfi_is_valid(text: str) -> bool:
-    """The form of ISO 10962: a category in use, a group, and four attributes, in capital letters."""
+    """Check the format of ISO 10962: a category in use, a group, and four attributes, in capital letters."""
     return _CFI.fullmatch(text) is not None
 
 
 def mic_is_valid(text: str) -> bool:
-    """The form of ISO 10383: four capital letters or digits."""
+    """Check the format of ISO 10383: four capital letters or digits."""
     return _MIC.fullmatch(text) is not None
 
 
 def currency_is_valid(text: str) -> bool:
-    """The form of ISO 4217: three capital letters."""
+    """Check the format of ISO 4217: three capital letters."""
     return _CURRENCY.fullmatch(text) is not None
 
 

@@ -1,7 +1,7 @@
 """Operations of authority: an order over holdings, and the appeal of whom it concerns.
 
-Rules: ``orders/rules.py``; codes and forms: docs/reference/operations.md; what each power does to units in
-each bucket: docs/market/regulatory-orders.md.
+Rules: ``orders/rules.py``; codes and schemas: docs/reference/operations.md; what each power does to units in each
+bucket: docs/market/regulatory-orders.md.
 
 A moment named ``until`` or ``expires`` is the last at which something holds; 0 is without end.
 """
@@ -21,7 +21,7 @@ __all__ = ["ORDER_OPERATIONS", "Appeal", "Order", "Power"]
 
 
 class Power(IntEnum):
-    """The effect of a regulatory order. The numbers are stored in operations and rows, and never change their meaning."""
+    """The effect of a regulatory order. The numbers are stored, and never change their meaning."""
 
     FREEZE = 0
     """all units in its scope stay where they are"""
@@ -30,7 +30,7 @@ class Power(IntEnum):
     CLAWBACK = 2
     """takes back what the holder should not have had: rights that others acquired meanwhile go first"""
     FORCED_TRANSFER = 3
-    """gives the holder's title, with all that lies on it, to somebody else: by judgment, inheritance, insolvency"""
+    """transfers the holder's title with its encumbrances, for example after a judgment, inheritance or insolvency"""
     RELEASE = 4
     """lifts another order"""
 

@@ -3,7 +3,7 @@
 A *party* is an account that has a name and roles. It owns further accounts, which a custodian keeps for it. Permissions
 narrow what roles may do; claims say what is known about a party, by issuers whom the network trusts. Rules, in
 ``ledger/market/conditions/``: ``parties/registration.py``, ``omnibus.py``, ``permissions.py`` and ``claims.py``; codes
-and forms: docs/reference/operations.md.
+and schemas: docs/reference/operations.md.
 
 Moments named ``until_ms`` are the last at which something holds; 0 is without end.
 """
@@ -125,7 +125,7 @@ def lei_is_valid(text: str, *, strict: bool = True) -> bool:
 
 
 def country_is_valid(text: str) -> bool:
-    """The form of ISO 3166-1 alpha-2: two capital letters."""
+    """Check the format of ISO 3166-1 alpha-2: two capital letters."""
     return _COUNTRY.fullmatch(text) is not None
 
 

@@ -1,6 +1,6 @@
 """Repos and pledges: a master agreement between two accounts, the trades under it, and their life-cycle events.
 
-Rules: ``ledger/market/dealings/repo/``; codes and forms: docs/reference/operations.md. The *seller* gives collateral
+Rules: ``ledger/market/features/repo/``; codes and schemas: docs/reference/operations.md. The *seller* gives collateral
 and owes cash, the *buyer* is secured. That holds for pledges too.
 """
 
@@ -169,7 +169,7 @@ class SubstituteRepo(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ChangeRepoRate(Operation):
-    """Changes a repo's rate from a given day, by replacing the repo. Signed by both; all interest is paid at the end."""
+    """Replaces a repo by one with a new rate from a given day. Signed by both; all interest is paid at the end."""
 
     code: ClassVar[int] = 109
     rules_version: ClassVar[int] = 4

@@ -81,7 +81,7 @@ def operation_of(name: str, fields: Mapping[str, Plain], names: Names, salt: byt
     except InvalidInput as error:
         error.where = operation_name(kind) if not error.where else f"{operation_name(kind)}, {error.where}"
         raise
-    # What no single field shows, such as a policy that nobody can satisfy: the judgement of whoever will read it.
+    # Decode it as a node would, to find faults that span fields, such as a policy that nobody can satisfy.
     try:
         values = kind.complete(operation.values())
         kind.read(Fields(values, what=operation_name(kind), count=len(values), version=kind.code))
@@ -135,7 +135,7 @@ def _built(kind: type[Any], form: Form, given: Mapping[str, Plain], names: Names
 def _values(
     form: Form, given: Mapping[str, Plain], names: Names, salt: bytes, around: bytes, defaults: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """The values of a form by name. Assets come first and amounts last, since these are written in their decimals."""
+    """The values of a schema by name. Assets come first and amounts last, since these are written in their decimals."""
     for name in given:
         if name not in {field.name for field in form}:
             raise InvalidInput(
@@ -270,7 +270,7 @@ def _list(field: ListOf, plain: Plain, names: Names, salt: bytes, asset: bytes) 
         items.sort(key=lambda item: _order(field.item.encode(item)))
         keys = [_order(field.item.encode(item)) for item in items]
         if len(set(keys)) != len(keys):
-            raise InvalidInput(f"field {field.name} names something twice", code="bad_field")
+            raise InvalidInput(f"field {field.name} contains a duplicate", code="bad_field")
     return tuple(items)
 
 
@@ -289,7 +289,7 @@ def operation_plain(operation: Operation, names: Names) -> dict[str, Plain]:
 
 
 def form_plain(form: Form, values: Mapping[str, Any], names: Names, around: bytes = b"") -> dict[str, Plain]:
-    """The same for any form. ``around``: the asset of amounts that have none beside them."""
+    """The same for any schema. ``around``: the asset of amounts that have none beside them."""
     return {
         field.name: text_of(field, values[field.name], names, asset=_asset_beside(form, field, values) or around)
         for field in form

@@ -269,7 +269,7 @@ def _integer(field: Field, plain: Plain, least: int, most: int) -> int:
 
 
 def _amount(field: Amount, plain: Plain, names: Names, asset: bytes) -> Plain:
-    """Smallest units of an amount in any writing; what is no text is left to be judged."""
+    """Return the smallest units of an amount in any notation. A value that is not text is validated later."""
     if type(plain) is float:
         # Files have numbers with decimals of their own. 15 digits of them come through unharmed.
         plain = repr(plain)
@@ -297,7 +297,7 @@ def _units(field: Amount, plain: str | int, names: Names, asset: bytes, say: Say
         return smallest_units(plain.removesuffix(_UNITS))
     if asset not in names.decimals:
         what = f"the decimals of {asset_text(asset)} are not known, so {field.name} cannot be read"
-        raise InvalidInput(what, hint="Smallest units can be: '150 units'", code="unknown_asset")
+        raise InvalidInput(what, hint="Or give smallest units: '150 units'", code="unknown_asset")
     return units_of(plain, names.decimals[asset], asset_text(asset))
 
 
@@ -342,7 +342,7 @@ def _policy(field: Field, plain: Plain) -> Policy:
     try:
         return Policy.decode((int(found[1]), tuple(sorted(keys)), int(found[3] or 1)))
     except PeerFault as fault:
-        raise InvalidInput("this policy is not possible", why=str(fault), code="bad_policy") from None
+        raise InvalidInput("this policy is not valid", why=str(fault), code="bad_policy") from None
 
 
 def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> str:

@@ -24,10 +24,10 @@ _SENTENCES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Staleness:
-    """Why an answer may be out of date. It was true after the block of ``height``.
+    """Why an answer may be out of date. It was correct after the block at ``height``.
 
-    ``reason``: ``cut_off``, ``unseated`` or ``behind``; for a reader of a node's files also ``index_behind``,
-    ``unreachable`` or ``unchecked``. ``age_ms``: since a quorum last confirmed the node; None if that is not known.
+    ``reason`` is ``cut_off``, ``unseated`` or ``behind``; a reader of a node's files may also get ``index_behind``,
+    ``unreachable`` or ``unchecked``. ``age_ms`` is the time since a quorum last confirmed the node, or None if unknown.
     """
 
     node: str

@@ -75,9 +75,10 @@ class DealingKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class MovementEntry:
-    """Units moved. ``source`` is empty where they came into being, ``target`` where they ceased to be.
+    """A movement of units. ``source`` is empty for an issue, and ``target`` for a redemption.
 
-    The references say for whom or what units are set aside in a bucket. ``operation``: its code, 0 of due work.
+    The references name the objects for which units are set aside in a bucket. ``operation`` is the operation's code, or
+    0 for a scheduled task.
     """
 
     asset: AssetName
@@ -271,6 +272,6 @@ def turns_needed(parts: Sequence[RetiredPart]) -> int:
 def encode_record_proof(
     identifier: bytes, genesis: bytes, turns: Sequence[bytes], parts: Sequence[RetiredPart]
 ) -> bytes:
-    """Return the file that proves a retired record. Turns that it does not need are left out."""
+    """Return the file that proves a retired record. Unneeded validator-set proofs are omitted."""
     values = tuple((part.commitment, part.headers, part.certificate, part.rows) for part in parts)
     return encode((1, "record", identifier, genesis, tuple(turns[: turns_needed(parts)]), values))

@@ -73,7 +73,7 @@ class Reply(Formed):
 
     @classmethod
     def read(cls, fields: Fields) -> Self:
-        """From the fields of the array. PeerFault ``malformed`` unless they have the answer's form."""
+        """Read the fields of the array. Raises PeerFault ``malformed`` unless they match the schema."""
         raise NotImplementedError
 
 

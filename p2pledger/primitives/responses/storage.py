@@ -44,7 +44,7 @@ class StorageAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class TurnsAnswer(Reply):
-    """Encoded turns (``ledger/finality.py``) of consecutive epochs, from the one that was asked for."""
+    """Encoded validator-set proofs (``ledger/finality.py``) of consecutive epochs, from the requested one on."""
 
     turns: Annotated[tuple[bytes, ...], within(1, MOST_TURNS)]
 

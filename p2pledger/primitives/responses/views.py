@@ -99,7 +99,7 @@ def unpack(kind: type[_T], data: bytes) -> _T:
     """The statement of this kind. PeerFault for whatever is none."""
     values = decode(data, limit_bytes=MAX_RESPONSE_BYTES, what=kind.__name__)
     if type(values) is not tuple or not values or values[0] != 1:
-        raise PeerFault(f"{kind.__name__} is no array of version 1", code="malformed")
+        raise PeerFault(f"{kind.__name__} is not an array of version 1", code="malformed")
     read: _T = reader_of(kind)(Fields(values[1:], what=kind.__name__, count=len(form_of(kind))))
     return read
 
@@ -120,7 +120,7 @@ class BucketLine:
 
 @dataclass(frozen=True, slots=True)
 class HeldLine:
-    """Units in a bucket that an order of authority holds, and what the table of powers says of them there."""
+    """Units in a bucket that a regulatory order holds, and the order's effect on that bucket."""
 
     order: bytes
     bucket: str
@@ -139,7 +139,7 @@ class PositionLine:
     total: int
     buckets: tuple[BucketLine, ...]
     orders: tuple[bytes, ...]
-    """The orders of authority that reach this holding."""
+    """The regulatory orders that cover this holding."""
     held: tuple[HeldLine, ...]
 
 
@@ -251,7 +251,7 @@ class InstructionLine:
 class InstructionStatement:
     """All about one instruction. ``pair``: the one that it was matched with; empty: none.
 
-    ``rules_version`` is that of the rules under which it was locked, 0 before. ``stopped_by`` are orders of authority
+    ``rules_version`` is that of the rules under which it was locked, 0 before. ``stopped_by`` are regulatory orders
     that reach what it moves. ``digest`` is what its participants affirm, over all legs. In a closed network ``legs``
     omits the fees of others, and so does ``digest``, which is then zeros unless the reader has yet to affirm.
     """
@@ -334,9 +334,9 @@ class InstructionReasons:
 
 @dataclass(frozen=True, slots=True)
 class Forecast:
-    """What settling an instruction at its time would give, as the state is now: a reason code and the rule.
+    """The result of settling an instruction at its time, given the current state: a reason code and the rule.
 
-    If it ``is_locked`` this is what will happen, save an order of authority; ``time_ms`` is the time that was judged.
+    If it ``is_locked``, the result is certain unless a regulatory order intervenes. ``time_ms`` is the simulated time.
     """
 
     instruction: bytes
@@ -434,7 +434,7 @@ class VenueReport:
 
 @dataclass(frozen=True, slots=True)
 class OrderLine:
-    """An order of authority. ``party``, ``account`` and ``asset`` are empty where the order does not name one."""
+    """A regulatory order. ``party``, ``account`` and ``asset`` are empty where the order does not name one."""
 
     id: bytes
     rule: str
@@ -593,7 +593,7 @@ class Actions:
 
 @dataclass(frozen=True, slots=True)
 class IncomeLine:
-    """What an account is due for ``units``; until ``is_fixed`` it is what it would get if the record day ended now."""
+    """An account's income on ``units``. Until ``is_fixed``, it assumes that the record date ends now."""
 
     account: bytes
     action: bytes

@@ -59,10 +59,10 @@ _ADDED_MEMBERS: Final[dict[type[Enum], dict[str, int]]] = {}
 _Enumeration = TypeVar("_Enumeration", bound=type[Enum])
 
 Shape: TypeAlias = tuple[Any, ...]
-"""A form as the cores check it: what is left of a field without its name and meaning.
+"""A field's schema as the cores check it, without its name and meaning.
 
-`("bytes", least, most)`, `("bytes or nothing", width)`, `("number", least, most)`, `("switch",)`,
-`("text", least, most)` in bytes, `("policy",)`, `("record", shape, ...)`, `("list", least, most, ascending, shape)`.
+`("bytes", least, most)`, `("bytes or nothing", width)`, `("number", least, most)`, `("switch",)`, `("text", least,
+most)` in bytes, `("policy",)`, `("record", shape, ...)`, `("list", least, most, ascending, shape)`.
 """
 
 
@@ -117,7 +117,7 @@ class Field:
         return value
 
     def read(self, fields: Fields) -> Any:
-        """The next field, as the attribute holds it. PeerFault ``malformed`` unless it has this form."""
+        """Read the next field as its attribute's value. Raises PeerFault ``malformed`` unless it matches."""
         method, limits = self.reading
         return getattr(fields, method)(self.name, **limits)
 
@@ -378,7 +378,7 @@ class Word(Field):
         try:
             return self.kind(value)
         except ValueError:
-            raise PeerFault(f"field {self.name} is none of {', '.join(self.kind)}", code="malformed") from None
+            raise PeerFault(f"field {self.name} is not one of {', '.join(self.kind)}", code="malformed") from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -441,13 +441,13 @@ class Weight(Field):
     def read(self, fields: Fields) -> int:
         text = fields.text(self.name, most=_MOST_DIGITS)
         if not text.isdecimal():
-            raise PeerFault(f"field {self.name} is no number", code="malformed")
+            raise PeerFault(f"field {self.name} is not a number", code="malformed")
         return int(text)
 
 
 @dataclass(frozen=True, slots=True)
 class Anything(Field):
-    """Any value that the codec allows, judged by whoever asked for it."""
+    """Any value that the codec allows. The caller validates it."""
 
     def read(self, fields: Fields) -> Value:
         return fields.value()

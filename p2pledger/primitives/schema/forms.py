@@ -252,7 +252,7 @@ class ListOf(Field):
         if self.ascending:
             keys = [_first(row) for row in rows]
             if any(one >= other for one, other in pairwise(keys)):
-                raise PeerFault(f"field {self.name} does not ascend", code="malformed")
+                raise PeerFault(f"field {self.name} is not in ascending order", code="malformed")
         return items
 
 
@@ -303,7 +303,7 @@ def values_of(form: Form, record: Any) -> tuple[Value, ...]:
 
 
 def read_fields(form: Form, fields: Fields) -> list[Any]:
-    """The values of a form, in its order."""
+    """The values of a schema, in its order."""
     return [field.read(fields) for field in form]
 
 
@@ -317,7 +317,7 @@ def plain_shapes(form: Form) -> tuple[Shape, ...] | None:
 
 
 def fields_within(form: Form, depth: int = 0) -> Iterator[tuple[Field, int]]:
-    """All fields of a form, those inside lists and records too, each with the number of those around it."""
+    """All fields of a schema, those inside lists and records too, each with the number of those around it."""
     for field in form:
         yield field, depth
         if isinstance(field, ListOf | Maybe):
@@ -400,7 +400,7 @@ def zero_is(word: str) -> _Mark:
 
 @once
 def form_of(kind: type[Any]) -> Form:
-    """The form of a dataclass: the one that it declares as ``form``, else what its annotations say."""
+    """Return the schema of a dataclass: its declared ``form``, or otherwise the one in its annotations."""
     declared = vars(kind).get("form")
     if isinstance(declared, tuple):
         return declared
@@ -492,9 +492,9 @@ def function_of(kind: type[Any], source: str, **names: Any) -> Any:
 
 @once
 def reader_of(kind: type[Any]) -> Callable[[Fields], Any]:
-    """Makes a record from what somebody sent. PeerFault ``malformed`` unless it has the record's form.
+    """Return a reader of untrusted records, which raises PeerFault ``malformed`` unless they match the schema.
 
-    What no field shows by itself, the record says: its method ``check``, where it has one, is called.
+    It also calls the record's ``check`` method, if there is one, for conditions that span fields.
     """
     names: dict[str, Any] = {}
     read = function_that_makes(kind, ["fields"], [_read(part, names) for part in form_of(kind)], names)
@@ -589,7 +589,7 @@ class _Members(dict[Any, Enum]):
         self.kind = kind
 
     def __missing__(self, value: Any) -> Enum:
-        raise AssertionError(f"the state is broken: {value!r} is no {self.kind.__name__}")
+        raise AssertionError(f"the state is broken: {value!r} is not a valid {self.kind.__name__}")
 
 
 @once
@@ -679,7 +679,7 @@ class Operation(Formed):
 
     @classmethod
     def read(cls, fields: Fields) -> Self:
-        """From the fields after the code. PeerFault ``malformed`` unless they have the operation's form."""
+        """Read the fields after the code. Raises PeerFault ``malformed`` unless they match the schema."""
         return cls(*read_fields(cls.form, fields))
 
 

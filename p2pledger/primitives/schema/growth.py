@@ -36,7 +36,7 @@ class Growth:
         """Return the growth of a dataclass. TypeError if its added fields break the rules above."""
         versions = [max(field.since, first_version) for field in form]
         if versions != sorted(versions):
-            raise TypeError(f"{kind.__name__}: added fields must stand at the end, in the order of their versions")
+            raise TypeError(f"{kind.__name__}: added fields must come at the end, in the order of their versions")
         counts = tuple([sum(one <= version for one in versions) for version in sorted({first_version, *versions})])
         added = form[counts[0] :]
         given = {one.name: one.default for one in dataclasses.fields(kind)} if added else {}
@@ -63,5 +63,5 @@ class Growth:
             return values
         whole = values + self.defaults[count - self.counts[0] :]
         if len(self.shortened(whole)) != len(values):
-            raise PeerFault(f"{what} is not written in the first form that holds it", code="malformed")
+            raise PeerFault(f"{what} is not encoded in the earliest schema that can hold it", code="malformed")
         return whole

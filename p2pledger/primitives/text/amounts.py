@@ -28,7 +28,7 @@ def units_of(text: str, decimals: int, asset: str) -> int:
             why = f"{asset} has {decimals} decimals, {text} has 3; or does the point part thousands?"
             meant = (f"{whole}.{fraction[:decimals]}", f"{whole}{fraction}.{'0' * decimals}")
             hint = f"Write {' or '.join(each.rstrip('.') for each in meant)}"
-            raise InvalidInput(f"{text!r} may mean two amounts", why=why, hint=hint, code="bad_amount")
+            raise InvalidInput(f"{text!r} is an ambiguous amount", why=why, hint=hint, code="bad_amount")
         if fraction[decimals:].strip("0"):
             raise InvalidInput(f"{asset} has {decimals} decimals, {text} has {len(fraction)}", code="bad_amount")
     return _counted(whole + fraction[:decimals].ljust(decimals, "0"), text)

@@ -73,11 +73,11 @@ def time_of_text(text: str) -> int:
     """
     found = _TIME.fullmatch(text)
     if found is None:
-        raise ValueError(f"{text!r} is not a moment")
+        raise ValueError(f"{text!r} is not a time")
     hours, minutes, seconds = int(found[2]), int(found[3]), int(found[4] or 0)
     offset_hours, offset_minutes = int(found[8] or 0), int(found[9] or 0)
     if hours > 23 or minutes > 59 or seconds > 59 or offset_hours > 23 or offset_minutes > 59:
-        raise ValueError(f"{text!r} is not a moment")
+        raise ValueError(f"{text!r} is not a time")
     milliseconds = int((found[5] or "").ljust(3, "0"))
     offset = (offset_hours * 60 + offset_minutes) * (-1 if found[7] == "-" else 1)
     moment = day_of_text(found[1]) * DAY_MS + ((hours * 60 + minutes - offset) * 60 + seconds) * 1_000 + milliseconds

@@ -38,7 +38,7 @@ def unique_names(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     values = dict(pairs)
     if len(values) != len(pairs):
         [(twice, _)] = Counter(name for name, _ in pairs).most_common(1)
-        raise ValueError(f"{twice[:60]!r} stands twice in one object")
+        raise ValueError(f"{twice[:60]!r} appears twice in one object")
     return values
 
 

@@ -99,7 +99,7 @@ class Table:
             if len(places) == len(wanted):
                 for plain, name in wanted.items():
                     if names.count(plain) > 1:
-                        raise self.fault(number, f"column {name} stands there twice")
+                        raise self.fault(number, f"column {name} appears twice")
                 return number, separator, places, len(names)
             if len(places) > nearest[0]:
                 nearest = len(places), number, [name for name in self.columns if name not in places]
@@ -144,7 +144,9 @@ class Table:
             why = f"{other} has another mark before its decimals than {cell} in line {line}"
             raise self.fault(other_line, why, _POINT_OR_COMMA)
         if doubt is not None and not seen:
-            raise self.fault(doubt[0], f"{doubt[1]} may be a decimal number or thousands", _POINT_OR_COMMA)
+            raise self.fault(
+                doubt[0], f"{doubt[1]} is ambiguous: its separator may mark decimals or thousands", _POINT_OR_COMMA
+            )
         return next(iter(seen), ".")
 
 

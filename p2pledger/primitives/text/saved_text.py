@@ -45,7 +45,7 @@ _SAVE_AS_UTF8: Final = "Save it again as a text in UTF-8; a spreadsheet calls th
 
 
 def text_of(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None) -> str:
-    """The text of a file's bytes. ``where``: its path, for whoever has to mend it. An error names the line."""
+    """Decode a file's bytes. An error names the path ``where`` and the line."""
     encoding, mark_bytes = encoding_of(data, where, error=error, code=code)
     data = data[mark_bytes:]
     try:
@@ -130,13 +130,13 @@ def json_of(
     except ValueError as fault:
         why = f"it is not JSON: {fault}"
         hint = _lookalikes(text, str(fault))
-        raise error(f"this is no {what}", where=where, why=why, hint=hint, code=code) from None
+        raise error(f"this is not a valid {what}", where=where, why=why, hint=hint, code=code) from None
 
 
 def text_value(value: Any, what: str) -> str:
     """A text of a JSON file. ValueError for anything else, and for an empty one."""
     if not isinstance(value, str) or not value.strip():
-        raise ValueError(f"{what} is {_short(json.dumps(value))}, which is no text")
+        raise ValueError(f"{what} is {_short(json.dumps(value))}, which is not text")
     return value
 
 
@@ -145,7 +145,7 @@ def whole_number(value: Any, what: str) -> int:
     if type(value) is float and value.is_integer():
         return int(value)
     if type(value) is not int:
-        raise ValueError(f"{what} is {_short(json.dumps(value))}, which is no whole number")
+        raise ValueError(f"{what} is {_short(json.dumps(value))}, which is not a whole number")
     return value
 
 

@@ -79,10 +79,10 @@ def read_time(given: str | int, say: Say = silent) -> int:
         return number
     found = _MOMENT.fullmatch(text)
     if found is None:
-        raise ValueError(f"{text} has no time of day, or is no time")
+        raise ValueError(f"{text} has no time of day, or is not a time")
     day, clock, zone = found.groups()
     if not zone:
-        raise ValueError(f"{text} lacks its offset from UTC, without which it is the time of no place")
+        raise ValueError(f"{text} lacks its offset from UTC")
     hours, _, rest = clock.partition(":")
     offset = offset_text(_offset(zone))
     return time_of_text(f"{day_text(read_day(day))}T{int(hours):02}:{rest}{offset}")
@@ -100,10 +100,10 @@ def read_time_of_day(given: str | int, say: Say = silent) -> int:
         return number
     found = _TIME_OF_DAY.fullmatch(text)
     if found is None:
-        raise ValueError(f"{text} is no time of day")
+        raise ValueError(f"{text} is not a time of day")
     hours, minutes = int(found[1]), int(found[2])
     if minutes > 59 or hours * 60 + minutes > 1_440:
-        raise ValueError(f"{text} is no time of day")
+        raise ValueError(f"{text} is not a time of day")
     return hours * 60 + minutes
 
 
@@ -135,7 +135,7 @@ def read_utc_offset(given: str | int, say: Say = silent) -> int:
         say(f"{text} was taken as {offset_text(number + NO_OFFSET)}, counted in minutes from UTC")
         return number + NO_OFFSET
     if number > 2 * NO_OFFSET:
-        raise ValueError(f"{text} is no offset from UTC")
+        raise ValueError(f"{text} is not an offset from UTC")
     other = f"; write {offset_text(number + NO_OFFSET)} if you mean that" if number <= _FURTHEST_EAST else ""
     say(f"{text} was taken as {offset_text(number)}, counted in minutes from UTC plus 1440{other}")
     return number
@@ -147,8 +147,8 @@ def _offset(text: str) -> int:
         return NO_OFFSET
     found = _OFFSET.fullmatch(text)
     if found is None:
-        raise ValueError(f"{text} is no offset from UTC")
+        raise ValueError(f"{text} is not an offset from UTC")
     minutes = int(found[2] or found[4]) * 60 + int(found[3] or found[5] or 0)
     if int(found[3] or found[5] or 0) > 59 or minutes > NO_OFFSET:
-        raise ValueError(f"{text} is no offset from UTC")
+        raise ValueError(f"{text} is not an offset from UTC")
     return NO_OFFSET + (-minutes if found[1] == "-" else minutes)

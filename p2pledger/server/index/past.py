@@ -66,7 +66,7 @@ class NotKept(Exception):
 class Past:
     """``newest`` gives the newest state, where it is at hand; otherwise that is read from the index, too.
 
-    Who may read what is judged by the newest state, whatever height is asked for.
+    The newest state decides access, whatever height is asked for.
     """
 
     def __init__(
@@ -191,7 +191,7 @@ class Past:
         if not 0 <= height <= newest:
             raise NotKept(max(0, newest), f"height {height} is not in the index; the newest there is {newest}")
         self.require_state(height)
-        if height < newest:  # Views judge by the rules of the next block.
+        if height < newest:  # Views use the rules of the next block.
             rules = self.header(height + 1).protocol_version
             time_ms = self.index.time_at(height) or 0
         else:

@@ -64,17 +64,17 @@ VILLAINS: Final[dict[str, dict[str, type[Villain]]]] = {
 
 
 def villains_of(engine: str) -> tuple[str, ...]:
-    """The names of the villains who have something to do under an engine."""
+    """Return the kinds of Byzantine node that apply to an engine."""
     return (*VILLAINS[engine], TWINS)
 
 
 def disguise(kind: str, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> PeerLike:
-    """The villain of a name around an honest peer. Twins wear none."""
+    """Wrap an honest peer in the named Byzantine behaviour. Twins need no wrapper."""
     if kind == TWINS:
         return inner
     villain = VILLAINS[genesis.engine].get(kind)
     if villain is None:
-        raise ValueError(f"no villain is called {kind!r}")
+        raise ValueError(f"there is no Byzantine node of kind {kind!r}")
     return villain(inner, genesis, keypair, chance)
 
 

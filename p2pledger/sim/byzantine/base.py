@@ -91,7 +91,7 @@ class Villain:
         return signer
 
     def vote(self, view: int, kind: VoteKind, block: bytes, *, signer: int | None = None) -> Vote:
-        """A vote with this villain's signature, whoever it says that it is by."""
+        """Return a vote signed by this node, whichever signer it names."""
         who = self.signer if signer is None else signer
         return Vote.make(self.genesis.network_id, self.epoch, view, kind, block, who, self.keypair)
 

@@ -56,7 +56,7 @@ class Producer(Villain):
     """What those who write blocks share: to know their own, and the blocks that they hear of."""
 
     def own_block(self, send: Send) -> Block | None:
-        """The block in this message, if it is one and by this villain."""
+        """Return the block in this message, if this node produced it."""
         try:
             message = decode_message(send.payload)
             block = Block.decode(message.block) if isinstance(message, BlockMessage) else None

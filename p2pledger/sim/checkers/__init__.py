@@ -1,6 +1,6 @@
-"""Judges of a run. They read bytes with msgpack and hashlib and share no code with what they judge.
+"""The checkers of a run. They read bytes with msgpack and hashlib, and share no code with the product.
 
-Each is a function from the evidence to sentences, empty where all is well.
+Each is a function from the evidence to a list of violations.
 """
 
 from __future__ import annotations

@@ -607,7 +607,7 @@ class History:
 
 
 def _signature_is_valid(key: bytes, signature: bytes, message: bytes) -> bool:
-    """By libsodium: honest signers make no signature that it refuses, and the world's villains forge none."""
+    """Verify with libsodium, which accepts all honest signatures. The simulated adversaries forge none."""
     try:
         crypto_sign_open(signature + message, key)
     except BadSignatureError:
@@ -652,16 +652,16 @@ def replay(evidence: Evidence) -> History:
         slot = height if books.engine == "pow" else (time_ms - genesis_time_ms) // books.parameters[16]
         before = (books.network, own_epoch, height, parent, seats_hash(seated), books.rules_version)
         for fault, is_wrong in (
-            ("has another id than its header", digest(b"p2pl.bl1", pack(header)) != chain[height]),
+            ("has an id that does not match its header", digest(b"p2pl.bl1", pack(header)) != chain[height]),
             ("does not follow its parent", (network, epoch, own_height, own_parent, *roots[2:4]) != before),
-            ("is not younger than its parent", time_ms <= parent_time_ms or view <= parent_view),
+            ("is not later than its parent", time_ms <= parent_time_ms or view <= parent_view),
             ("is not by the leader of its view", proposer != leader or (is_simplex and roots[4] != b"")),
             ("is not in the slot of its time", not is_simplex and view != slot),
             ("is not sealed by its producer", not (is_simplex or _is_sealed(chain[height], proposer, seal))),
             ("commits to other batches", batches_root != list_root(list(digests))),
             ("repeats a batch", bool(seen & set(digests)) or len(set(digests)) != len(digests)),
-            ("names another state root than these books", roots[0] != state_root),
-            ("names another receipts root than these books", roots[1] != receipts_root),
+            ("has a state root that differs from the reference ledger's", roots[0] != state_root),
+            ("has a receipts root that differs from the reference ledger's", roots[1] != receipts_root),
         ):
             if is_wrong:
                 faults.append(f"the final block of height {height} {fault}")
@@ -679,7 +679,7 @@ def replay(evidence: Evidence) -> History:
             batch, signature = unpack(evidence.batches[name])
             own = digest(b"p2pl.ba1", pack(batch))
             if own != name or batch[1] != books.network or not (books.profile == "public" or batch[2] in makers):
-                faults.append(f"batch {name.hex()[:16]} of final height {height} is not what its name says")
+                faults.append(f"batch {name.hex()[:16]} of final height {height} does not match its digest")
             if not _signature_is_valid(batch[2], signature, b"p2pl.bs1" + own):
                 faults.append(f"batch {name.hex()[:16]} of final height {height} has a forged signature")
             for body, signatures in batch[5]:

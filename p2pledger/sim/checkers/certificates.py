@@ -1,8 +1,8 @@
 """Certificates: every one that an honest node kept was signed by a quorum of distinct validators of its epoch.
 
-Own arithmetic, own eyes: signers are counted once each, more than two thirds of the weight are needed, and libsodium
-judges every signature. Two certificates that cannot both be true are a matter of agreement; that each of them is sound
-is a matter of this file.
+The check is independent of the product: signers are counted once each, more than two thirds of the weight are needed,
+and libsodium verifies every signature. Two certificates that cannot both be true are a matter of agreement; that each
+of them is sound is a matter of this file.
 """
 
 from __future__ import annotations

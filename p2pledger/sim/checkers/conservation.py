@@ -59,7 +59,7 @@ def check_conservation(evidence: Evidence, history: History) -> list[str]:
             moved[key] = arrived - departed
             between[key[:12]] += arrived - departed
         if any(between.values()):
-            faults.append(f"{state.node} at height {state.height}: more came into registers than went out, or less")
+            faults.append(f"{state.node} at height {state.height}: transfers into and out of registers do not balance")
         for key, value in state.tables[ASSETS]:
             supply = unpack(value)[5] - unpack(value)[6] + moved[key]
             if held_rows.pop(key, 0) != supply:

@@ -36,7 +36,7 @@ def check_delivery(evidence: Evidence) -> list[str]:
         asked = evidence.asked[client, session, transaction]
         if times > asked:
             faults.append(
-                f"{client} handed in {transaction.hex()[:16]} {asked} times in a session and was told {times} times "
+                f"{client} submitted {transaction.hex()[:16]} {asked} times in a session and was told {times} times "
                 f"that it is settled"
             )
 

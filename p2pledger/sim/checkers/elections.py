@@ -85,7 +85,7 @@ class Turns:
     def fault(self, header: Any, view: View) -> str | None:
         seated = {key for key, _, _ in view.authorities}
         if self.engine == "poa" and header[7] not in (seated - view.reported or seated):
-            return "is by nobody who has authority"
+            return "is not by an authority"
         return None
 
     def follow(self, header: Any, view: View) -> None:
@@ -108,7 +108,7 @@ class Work:
 
     def fault(self, header: Any, view: View) -> str | None:
         work = int.from_bytes(digest(digest(pack(header))), "big")
-        return "is not worth its difficulty" if work > ALL_HASHES // self._difficulty() - 1 else None
+        return "does not meet its difficulty" if work > ALL_HASHES // self._difficulty() - 1 else None
 
     def follow(self, header: Any, view: View) -> None:
         self.window.append((header[6], self._difficulty()))
@@ -271,7 +271,7 @@ class Delegation:
         due = self.commitments.get((header[3] // self.width - 2, header[7]))
         secret = msgpack.unpackb(header[13])[2]
         if (digest(b"p2pl.cm1", secret) if secret else None) != due:
-            return "does not open what its delegate has committed to"
+            return "does not reveal its delegate's committed secret"
         return None
 
     def follow(self, header: Any, view: View) -> None:
@@ -364,7 +364,7 @@ def _statement(data: bytes) -> Any:
         wide_fields = [(network, 8), (parent, 32), (proposer, 32), *((root, 32) for root in roots), (seal, 64)]
         well_formed = version == 1 <= protocol and len(roots) == 4 and type(proof) is bytes and len(proof) <= 512
     if not well_formed or any(type(number) is not int or number < 0 for number in numbers):
-        raise ValueError("a statement of another form")
+        raise ValueError("a statement has the wrong schema")
     if any(type(item) is not bytes or len(item) != width for item, width in wide_fields):
-        raise ValueError("a statement of another form")
+        raise ValueError("a statement has the wrong schema")
     return value

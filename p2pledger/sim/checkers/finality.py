@@ -32,5 +32,5 @@ def check_finality(evidence: Evidence) -> list[str]:
             if data is None or height - 1 not in chain:
                 continue
             if msgpack.unpackb(data, use_list=False)[0][PARENT] != chain[height - 1]:
-                faults.append(f"{node}: the final block of height {height} leaves the final block below it")
+                faults.append(f"{node}: the final block of height {height} does not extend the final block below it")
     return faults

@@ -1,6 +1,6 @@
 """Idle: a cluster with nothing to do sends nothing, and wakes up at most once in ten seconds a node.
 
-What a villain has named and taken with it nobody can find: for that a node may ask once in a minute.
+A node may ask once a minute for data that a Byzantine node has announced and withheld.
 """
 
 from __future__ import annotations

@@ -9,10 +9,10 @@ __all__ = ["check_progress"]
 
 def check_progress(evidence: Evidence) -> list[str]:
     faults = [
-        f"transaction {transaction.hex()[:16]} of {client} came to no end: {where}"
+        f"transaction {transaction.hex()[:16]} of {client} never completed: {where}"
         for client, transaction, where in evidence.unsettled
     ]
     if len(set(evidence.heights.values())) > 1:
         standing = ", ".join(f"{node} {height}" for node, height in sorted(evidence.heights.items()))
-        faults.append(f"honest nodes stand at different heights: {standing}")
+        faults.append(f"honest nodes are at different heights: {standing}")
     return faults

@@ -50,12 +50,12 @@ def check_validity(evidence: Evidence, history: History) -> list[str]:
             )
         )
         if known is not None and own != codes:
-            faults.append(f"{node} stored other receipts for height {height} than these books give")
+            faults.append(f"{node} stored receipts for height {height} that differ from the reference ledger's")
 
     for claim in evidence.roots:
         page_there = history.pages.get(claim.height)
         if page_there is not None and page_there.state_root != claim.root:
-            faults.append(f"{claim.node} has another state root after height {claim.height} than these books")
+            faults.append(f"{claim.node} has another state root after height {claim.height} than the reference ledger")
 
     newest = max(history.pages, default=0)
     tables = history.books.tables()
@@ -67,6 +67,6 @@ def check_validity(evidence: Evidence, history: History) -> list[str]:
                     rows = [row for row in rows if row[0][:16] in history.books.assets]
                 if rows != ours and (not evidence.business or number in _BY_ASSET + _WITHOUT_MARKET):
                     faults.append(
-                        f"{state.node} has other rows in table {number} after height {newest} than these books"
+                        f"{state.node} has other rows in table {number} after height {newest} than the reference ledger"
                     )
     return faults

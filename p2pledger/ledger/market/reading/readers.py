@@ -114,7 +114,7 @@ class Reader:
 
     @property
     def books(self) -> Books:
-        """The state by which it judges: the newest one, also where an earlier one is read."""
+        """The state that decides access: the newest one, even if an earlier one is read."""
         return self._books
 
     @property

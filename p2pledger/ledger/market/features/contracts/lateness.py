@@ -92,7 +92,9 @@ def _is_delivered(terms: Terms) -> bool:
 
 
 def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:
-    """Whether a refusal is the giver's fault. Nobody is to blame for lacking an asset that is blocked for everybody."""
+    """Whether a refusal is the deliverer's fault. Nobody is to blame for lacking an asset that is blocked for
+    everybody.
+    """
     return refusal.reason in _SHORT and not require_asset(books, asset).flags & _BLOCKED
 
 

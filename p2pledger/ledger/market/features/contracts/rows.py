@@ -64,7 +64,7 @@ class Owed(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Clock(Formed):
-    """The time by which one side's deadlines are judged. It advances only while that side is at fault."""
+    """The time by which one side's deadlines are measured. It advances only while that side is at fault."""
 
     account: bytes
     time_ms: int

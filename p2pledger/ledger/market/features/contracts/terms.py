@@ -159,7 +159,7 @@ def recorded_progress(contract: Contract, state: State) -> bytes:
 
 
 def cost_of(contract: Contract | None) -> int:
-    """Of a look at a contract, as due work counts; None: its terms could not be reckoned."""
+    """Return the cost of one scheduled task of a contract; None if its terms could not be evaluated."""
     return _COST + (0 if contract is None else len(contract.agenda) // _EVENTS_OF_COST)
 
 

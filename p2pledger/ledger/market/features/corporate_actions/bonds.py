@@ -155,7 +155,7 @@ def _require_sound(books: Books, operation: ServiceBond, place: BlockContext) ->
     if require_asset(books, asset_id(terms.currency)).kind is not AssetKind.MONEY:
         raise Refused(Reason.WRONG_MONEY)
     calendar = calendar_of(books, terms)
-    # Under earlier terms the same payment may have had an earlier record day.
+    # Under earlier terms the same payment may have had an earlier record date.
     is_recorded = any(
         each.is_drawn and each.status is not ActionStatus.ANNOUNCED and each.terms.payment_day >= first // DAY
         for each in _open_actions(books, operation.asset)

@@ -131,9 +131,9 @@ def unpaid_actions(read: Reading) -> Iterator[tuple[bytes, ActionRow]]:
 
 
 def income(read: Reading, fields: Fields) -> Income:
-    """What the accounts of a party are due, the next payment first; before the record day ends, by what they hold.
+    """List the income due to a party's accounts, next payment first, in at most 1,000 lines.
 
-    What trades pass on is counted where it belongs. The list ends after 1,000 lines.
+    Before the record date ends, current holdings count. Income that trades pass on is listed for its recipient.
     """
     party = fields.binary("party", 32)
     accounts = read.accounts_for("the income of", party)

@@ -287,7 +287,7 @@ def _require_part(books: Books, place: BlockContext, identifier: bytes, account:
     if account not in _require(books, identifier).concerned:
         raise Refused(Reason.UNKNOWN_DRAFT)
     row = _require_open(books, identifier)
-    if row.expires_ms < place.time_ms:  # Due work may be behind.
+    if row.expires_ms < place.time_ms:  # Scheduled tasks may have a backlog.
         raise Refused(Reason.DRAFT_ENDED, "expired")
     return row
 

@@ -144,7 +144,7 @@ def make_changes(
     needs_regulator = bool(regulators) and not any(has_role(books, member, Role.REGULATOR) for member in regulators)
     if needs_regulator and not place.has(Gate.PAGED_ENACTMENT):
         members.require_regulator(books)
-    if parameters:  # Limits nest, so they are judged together.
+    if parameters:  # Limits depend on each other, so they are validated together.
         change_parameters(books, place, parameters)
         effective = max(effective, place.height + 1)
     if needs_regulator and place.has(Gate.PAGED_ENACTMENT):  # Last, so that a trial has checked all else.

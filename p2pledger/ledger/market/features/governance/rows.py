@@ -150,7 +150,7 @@ def counted_voters(books: Books, row: ProposalRow) -> tuple[VoterLine, ...]:
 
 
 def put_proposal(books: Books, row: ProposalRow) -> None:
-    """Writes a proposal with the timer that its status needs. An item of due work wakes an idle network for it."""
+    """Write a proposal with the timer that its status needs. A scheduled task wakes an idle network for it."""
     line, number = row.line, eight(row.line.number)
     books.put(ProposalRow, ProposalRow.key(number), row)
     books.put(PendingRow, PendingRow.key(row.proposer, number), PendingRow() if line.status.is_pending else None)

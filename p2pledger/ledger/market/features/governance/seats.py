@@ -45,7 +45,7 @@ def voters_of(books: Books, place: BlockContext) -> tuple[VoterLine, ...]:
 
 
 class Seats:
-    """The seats while one option changes them. Only the result is judged, so the order of changes does not matter."""
+    """The seats during an option's changes. Only the result is validated, so their order does not matter."""
 
     def __init__(self, books: Books, place: BlockContext) -> None:
         self._books, self._place = books, place

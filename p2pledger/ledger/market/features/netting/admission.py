@@ -107,7 +107,7 @@ def as_locked(books: Books, row: InstructionRow, judged_ms: int, irrevocable: Mo
 
 
 def gather(cycle: Cycle) -> None:
-    """Phase: takes the market's instructions out of the queue. All are judged at the time at which the close began."""
+    """Phase: takes the market's instructions out of the queue. All are validated as of the start of the close."""
     books, until = cycle.books, cycle.row.until_ms.to_bytes(8, "big")
     judged = replace(cycle.place, time_ms=cycle.row.closing.time_ms)
     if cycle.place.has(Gate.SHORT_GATHERING):
@@ -218,7 +218,8 @@ def _promise(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bool:
                 require_room(
                     holders.sum_of(books, leg.asset, holder).promised + leg.amount, circulating(books, leg.asset)
                 )
-                # The giver may stay a holder through other trades, so an account that holds nothing stands in for it.
+                # The deliverer may stay a holder through other trades, so an account that holds nothing stands in for
+                # it.
                 holders.judge(books, place, leg.asset, holder, leg.amount, b"\xff" * 32)
             except Refused:
                 withdraw_promises(books, legs[:index])

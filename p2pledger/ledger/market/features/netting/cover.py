@@ -43,8 +43,9 @@ _ANY_AGE: Final = 2**32
 class Debt(PartRow):
     """Under a market, a member that did not perform and a creditor, in the market's money: what the creditor is
     ``owed``, what it ``owes`` in return, and what it has ``recovered`` from the cover. ``unsecured`` is the part of
-    ``owed`` that arose after an order of authority had reached the cover. ``carried`` and ``carried_gain`` are the
-    parts of ``owed`` and ``owes`` that became obligations (``debts.py``)."""
+    ``owed`` that arose after a regulatory order had reached the cover. ``carried`` and ``carried_gain`` are the parts
+    of ``owed`` and ``owes`` that became obligations (``debts.py``).
+    """
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 9
@@ -96,9 +97,9 @@ def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[byte
 
 
 def order_on_cover(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> tuple[int, bytes] | None:
-    """(height, identifier) of the oldest order of authority that waits for units of an account's cover.
+    """Return (height, identifier) of the oldest regulatory order that waits for units of an account's cover.
 
-    Older claims go before it. Newer ones must not, or a member could trade its frozen cover away to a friend.
+    Older claims rank before it. Newer ones must not, or a member could trade its frozen cover away to a friend.
     """
     if books.is_empty(Table.ORDERS):
         return None

@@ -85,8 +85,8 @@ class CycleRow(PartRow):
     """Under a market and a number (4 bytes).
 
     ``cursor`` is the last key that the phase is done with; ``payee`` is a second one, for paying out. The cycle gathers
-    what is due up to ``until_ms``. ``due_ms`` names its item in the queue (0: none). ``is_before_record``: a record day
-    ended after it became ``irrevocable``, and it counts as settled before that.
+    what is due up to ``until_ms``. ``due_ms`` names its item in the queue (0: none). ``is_before_record``: a record
+    date ended after it became ``irrevocable``, and it counts as settled before that.
     """
 
     table: ClassVar[Table] = Table.NETTING
@@ -140,7 +140,7 @@ class Net(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Entry(PartRow):
-    """Under a cycle and a rank: the legs that are netted. If it is removed, the giver of ``short_leg`` was short."""
+    """The netted legs, under a cycle and a rank. If it is removed, the deliverer of ``short_leg`` was short."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 5

@@ -142,7 +142,7 @@ class TakeOfferRule:
 
     def execute(self, books: Books, operation: TakeOffer, place: BlockContext) -> None:
         row = _require_offer(books, operation.offer)
-        # Lots that are not there are judged below; more than 64 bits of them are not there either.
+        # Missing lots are refused below, which also covers a product beyond 64 bits.
         price = min(row.takes_amount * operation.lots, U64_MAX)
         permissions.require(books, place, operation.by, operation.code, asset=row.takes, amount=price)
         if place.time_ms > row.expires_ms:
@@ -195,7 +195,7 @@ def end_offer(books: Books, place: BlockContext, identifier: bytes, row: OfferRo
 
 
 def withdraw_for_order(books: Books, place: BlockContext, identifier: bytes) -> None:
-    """An offer is withdrawn because an order of authority takes units of it: all are its maker's free ones."""
+    """Withdraw an offer from which a regulatory order takes units. All of them become the maker's free units."""
     end_offer(books, place, identifier, _require_offer(books, identifier), Order.code)
 
 

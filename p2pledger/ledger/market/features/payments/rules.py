@@ -70,7 +70,7 @@ FIRST_RETRY_MS: Final = 1_000
 MOST_RETRY_MS: Final = 60_000
 """Longest time between two tries."""
 MOST_AT_ONCE: Final = 64
-"""Most payments of a queue that one operation, or one item of due work, tries."""
+"""The most queued payments that one operation or scheduled task tries to settle."""
 
 
 class PaymentStatus(IntEnum):
@@ -217,7 +217,7 @@ def _give_back(
     reason: Reason = Reason.OK,
     operation: int = 0,
 ) -> None:
-    """Pending units go back to the payer's free ones. Refused where an order of authority holds them."""
+    """Return pending units to the payer's free units. Refused if a regulatory order holds them."""
     spot = Spot(Bucket.PENDING, identifier)
     asset, payer, amount = payment.source_asset, payment.payer, payment.amount
     move(books, place, Movement(asset, payer, spot, payer, FREE_SPOT, amount, Cause.RETURN, operation))
@@ -225,7 +225,7 @@ def _give_back(
 
 
 def cancel_for_order(books: Books, place: BlockContext, identifier: bytes) -> None:
-    """A waiting payment is cancelled because an order of authority takes units of it: all are the payer's free ones."""
+    """Cancel a queued payment from which a regulatory order takes units. All become the payer's free units."""
     payment = _require_payment(books, identifier)
     _give_back(books, place, identifier, payment, PaymentStatus.CANCELLED, Reason.ORDER_STOPS, Order.code)
 

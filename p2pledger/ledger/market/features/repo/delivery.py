@@ -35,7 +35,7 @@ __all__ = ["Delivery"]
 
 @dataclass(slots=True)
 class Delivery:
-    """Changes by asset and account, and of pledges by their reference too. ``operation`` is 0 in due work."""
+    """Changes by asset and account, and of pledges by their reference too. ``operation`` is 0 in a scheduled task."""
 
     operation: int = 0
     owned: Counter[tuple[bytes, bytes]] = field(default_factory=Counter)
@@ -67,7 +67,7 @@ class Delivery:
             move(books, place, movement)
 
     def attempt(self, books: Books, place: BlockContext) -> Delay | None:
-        """For due work: moves everything, or moves nothing and says why, and who is short."""
+        """For scheduled tasks: move everything, or move nothing and return the cause and who is short."""
         mark, why, short, is_forbidden = books.mark(), "", set(), False
         for movement in self._movements():
             try:

@@ -59,7 +59,7 @@ def actions_on(books: Books, repos: Sequence[RepoRow]) -> dict[bytes, list[Actio
 
 
 def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow]) -> list[RepoRow]:
-    """Writes the debts of record days that have ended; the repos as they are then.
+    """Write the debts for record dates that have ended, and return the updated repos.
 
     The equivalent of a bond that was redeemed in the buyer's hands is its money, which becomes the collateral.
     """

@@ -168,7 +168,7 @@ class RepoRow(PartRow):
     status: RepoStatus = RepoStatus.PENDING
     next_ms: int = 0
     noted_ms: int = 0
-    """Record days that ended up to this time are dealt with."""
+    """Record dates that ended up to this time have been processed."""
     delay: Delay = ON_TIME
     paired_with: bytes = b""
     roll_to: int = 0

@@ -206,7 +206,7 @@ def _agreement_text(read: Reading, row: AgreementRow) -> str:
 
 
 def repo_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> list[TaskLine]:
-    """What an item of due work on a repo, an agreement or a debt asks of these accounts."""
+    """Yield the actions that a scheduled task of a repo, agreement or debt requires of these accounts."""
     return [line for line in _tasks(read, item) if line.account in accounts]
 
 

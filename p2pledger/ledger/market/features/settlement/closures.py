@@ -31,7 +31,7 @@ __all__ = ["foreseen", "has_more_time", "is_postponed", "moved_on"]
 
 
 def moved_on(books: Books, row: InstructionRow) -> InstructionRow:
-    """The row on the next business day, where its settlement day was closed. Nothing is written."""
+    """Return the row moved to the next business day, if its settlement date was closed. Nothing is written."""
     calendar = require_calendar(books, row.calendar)
     if not calendar.closed_days:
         return row

@@ -1,7 +1,8 @@
 """Fee legs, which a closed network shows only to their two ends and to whoever instructed them.
 
 The ledger does not label legs. A *fee* is a cash leg to or from the venue that made the instruction, or to a party that
-gives nothing in it, from a party that also has a leg to another giver. So a price paid to the seller's agent is no fee.
+delivers nothing in it, from a party that also has a leg to another deliverer. So a price paid to the seller's agent is
+no fee.
 """
 
 from __future__ import annotations

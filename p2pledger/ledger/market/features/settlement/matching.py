@@ -84,8 +84,8 @@ _mandatory_of: Final = attrgetter(*(field.name for field in MATCHING_FIELDS if f
 class Statement(TableRow):
     """MATCHING: what one side says of a trade, as far as it is compared.
 
-    ``securities`` and ``cash`` are digests over (giver, taker, asset) of the legs in securities and in money, sorted;
-    ``quantities`` and ``amounts`` stand in the same order.
+    ``securities`` and ``cash`` are digests over (deliverer, receiver, asset) of the legs in securities and in money,
+    sorted; ``quantities`` and ``amounts`` stand in the same order.
     """
 
     table: ClassVar[Table] = Table.MATCHING

@@ -78,7 +78,7 @@ if not TYPE_CHECKING:
 RULES_VERSION: Final = 1
 """Version of the rules of settlement: an instruction keeps the one under which it was locked."""
 EXPIRY_BUSINESS_DAYS: Final = 20
-"""Business days after the settlement day on which settling is tried again."""
+"""Business days after the settlement date on which settling is tried again."""
 
 
 class Processing(IntEnum):
@@ -118,13 +118,13 @@ class IsoReason(StrEnum):
     DMON = "DMON"
     """Unmatched: the cash differs."""
     DTRD = "DTRD"
-    """Unmatched: the trade days differ."""
+    """Unmatched: the trade dates differ."""
     DDAT = "DDAT"
-    """Unmatched: the settlement days or their calendars differ."""
+    """Unmatched: the settlement dates or their calendars differ."""
     NMAT = "NMAT"
     """Unmatched: the references differ, or somebody who gives has not affirmed."""
     FUTU = "FUTU"
-    """Pending: waits for its settlement day."""
+    """Pending: waits for its settlement date."""
     CYCL = "CYCL"
     """Pending: waits for the next settlement time."""
     PREA = "PREA"
@@ -136,7 +136,7 @@ class IsoReason(StrEnum):
     LATE = "LATE"
     """Failing or rejected: the cut-off has passed."""
     SBLO = "SBLO"
-    """Pending or failing: an order of authority blocks what it moves."""
+    """Pending or failing: a regulatory order blocks its units."""
     NARR = "NARR"
     """Failing: see the rule that is named."""
     CANI = "CANI"
@@ -243,7 +243,7 @@ class InstructionRow(TableRow):
 
     @property
     def is_locked(self) -> bool:
-        """Whether it has passed the moment from which only an order of authority can stop it."""
+        """Whether it is irrevocable, so that only a regulatory order can stop it."""
         return self.irrevocable != NEVER
 
 

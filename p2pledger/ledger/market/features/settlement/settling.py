@@ -23,7 +23,7 @@ The core settles unlocked instructions that pass validation, on the same rows (`
 both in sync.
 
 The cut-off is enforced by block time: an automatic attempt after the day's cut-off is late like any other. From rules
-version 5 on, in a market with rules for fails, an attempt that only waited in a backlog is judged as of that cut-off
+version 5 on, in a market with rules for fails, an attempt that only waited in a backlog is evaluated as of that cut-off
 (``BlockContext.as_of_ms``).
 """
 
@@ -139,10 +139,10 @@ def _locked_day(calendar: CalendarRow, row: InstructionRow, place: BlockContext)
 
 
 def _judged(books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
-    """Asks for venue and permission, of the makers and of everybody who gives; returns whether guards stand anywhere.
+    """Check the venue and the permissions of senders and deliverers. Return whether any guard applies.
 
-    Makers must be permitted to *instruct* all that the instruction moves of each asset, givers to *affirm* what they
-    give of it.
+    Senders need permission to *instruct* the instruction's total of each asset, and deliverers to *affirm* their own
+    part.
     """
     given: dict[tuple[bytes, bytes], int] = {}
     totals: dict[bytes, int] = {}
@@ -171,14 +171,14 @@ def _judged(books: Books, place: BlockContext, row: InstructionRow, legs: Sequen
 
 
 def _require_lockable(books: Books, place: BlockContext, row: InstructionRow) -> tuple[CalendarRow, int]:
-    """The calendar and the day on which it settles if it is locked now. All that is judged without reading the legs."""
+    """Return the calendar and the settlement date if it is locked now, after all checks that need no legs."""
     _require_ready(place, row)
     calendar = require_calendar(books, row.calendar)
     return calendar, _locked_day(calendar, row, place)
 
 
 def judge_instruction(books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
-    """Refused unless it may settle now, whatever its givers hold. Returns whether guards stand anywhere."""
+    """Raise Refused unless it may settle now, ignoring holdings. Return whether any guard applies."""
     calendar, day = _require_lockable(books, place, row)
     _require_opened(place, row.calendar, calendar.opening_ms(day))
     return _judged(books, place, row, legs)
@@ -187,7 +187,7 @@ def judge_instruction(books: Books, place: BlockContext, row: InstructionRow, le
 def lock_instruction(
     books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int
 ) -> tuple[InstructionRow, list[LegRow]]:
-    """Judges and reserves: (the row as it is then, for the caller to write, its legs). Refused where it cannot be."""
+    """Validate and reserve, or raise Refused. Return the new row, for the caller to write, and its legs."""
     row = moved_on(books, row)
     calendar, day = _require_lockable(books, place, row)
     legs = legs_of(books, identifier)
@@ -195,7 +195,7 @@ def lock_instruction(
     draw_commitments(books, place, identifier, row, operation)
     _reserve(books, place, identifier, legs, operation)
     if guarded:
-        # The guards judge each leg in books in which the legs before it have moved, as they will; then all is undone.
+        # The guards check each leg after the earlier legs have moved, as in settlement; then all is undone.
         mark = books.mark()
         _move_legs(books, place, identifier, legs, Cause.OWNER, operation)
         books.back_to(mark)
@@ -220,7 +220,7 @@ def lock_instruction(
 
 
 def _reserve(books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], operation: int) -> None:
-    """Moves what is given out of the free units, once for each giver and asset; the leg that is short is named."""
+    """Reserve the units to deliver, once for each deliverer and asset. A refusal names the short leg."""
     spot = Spot(Bucket.SETTLING, identifier)
     given: dict[tuple[bytes, bytes], list[int]] = {}
     for index, leg in enumerate(legs):
@@ -235,7 +235,7 @@ def _reserve(books: Books, place: BlockContext, identifier: bytes, legs: Sequenc
 
 
 def _short_leg(books: Books, legs: Sequence[LegRow], indexes: Sequence[int]) -> int:
-    """The first leg for which the free units of its giver do not last any more."""
+    """Return the first leg at which its deliverer's free units run out."""
     left = books.holding(legs[indexes[0]].asset, legs[indexes[0]].giver).free
     for index in indexes:
         left -= legs[index].amount
@@ -250,7 +250,7 @@ def _short_leg(books: Books, legs: Sequence[LegRow], indexes: Sequence[int]) -> 
 def _move_legs(
     books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], cause: Cause, operation: int
 ) -> None:
-    """From what is reserved to the free units of the takers."""
+    """Move the reserved units to the receivers' free units."""
     spot = Spot(Bucket.SETTLING, identifier)
     for index, leg in enumerate(legs):
         movement = Movement(leg.asset, leg.giver, spot, leg.taker, FREE_SPOT, leg.amount, cause, operation)
@@ -277,7 +277,7 @@ def settle_instruction(
         _require_opened(place, row.calendar, row.settle_from_ms)
         legs = legs_of(books, identifier)
     else:
-        # Whether it is too early is judged before its legs are read: that is cheap, and asked often.
+        # The date is checked before the legs are read: that is cheap, and asked often.
         calendar, day = _require_lockable(books, place, row)
         _require_opened(place, row.calendar, calendar.opening_ms(day))
         row, legs = lock_instruction(books, place, identifier, row, operation)
@@ -429,7 +429,7 @@ def fail_after_part(books: Books, place: BlockContext, identifier: bytes, row: I
 
 
 def _short_at(refusal: Refused) -> int | None:
-    """The leg whose giver has too little; None where something else is wrong."""
+    """Return the leg whose deliverer is short; None for any other cause."""
     is_short = refusal.reason in (Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION)
     return refusal.index if is_short and isinstance(refusal, LegRefused) else None
 
@@ -500,7 +500,7 @@ def _iso_reason(refusal: Refused) -> IsoReason:
 
 
 def _reserved(books: Books, identifier: bytes) -> dict[tuple[bytes, bytes], tuple[int, int]]:
-    """(giver, asset) -> (what the legs move, what is reserved for them)."""
+    """Return the amount to move and the amount reserved, by (deliverer, asset)."""
     moved: dict[tuple[bytes, bytes], int] = {}
     for leg in legs_of(books, identifier):
         moved[leg.giver, leg.asset] = moved.get((leg.giver, leg.asset), 0) + leg.amount
@@ -513,7 +513,7 @@ def _is_whole(books: Books, identifier: bytes) -> bool:
 
 
 def _give_back(books: Books, place: BlockContext, identifier: bytes) -> None:
-    """What is still reserved goes back to its owners' free units. No order of authority forbids that."""
+    """Return the remaining reserved units to their owners. No regulatory order prevents that."""
     spot = Spot(Bucket.SETTLING, identifier)
     for (giver, asset), (_, there) in _reserved(books, identifier).items():
         if there:
@@ -540,10 +540,10 @@ def simulate_settlement(
     time_ms: int = 0,
     rules_version: int = FIRST_RULES,
 ) -> SettlementForecast:
-    """What ``settle`` gives at the settlement day of an instruction, or at ``time_ms`` if that is later.
+    """Return the result of ``settle`` on the instruction's settlement date, or at ``time_ms`` if that is later.
 
-    Of a locked instruction this is what will happen, whatever lies between, save an order of authority. Of any other it
-    is what would happen if nothing lay between. Nothing is written.
+    For a locked instruction this is certain, unless a regulatory order intervenes. For any other it assumes that the
+    state stays as it is. Nothing is written.
     """
     books = Books(version)
     try:

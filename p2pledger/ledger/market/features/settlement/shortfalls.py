@@ -16,7 +16,7 @@ from p2pledger.primitives.responses.views import ShortLine
 
 
 def given_by(legs: Iterable[LegRow]) -> dict[tuple[bytes, bytes], int]:
-    """(giver, asset) -> how much of it he gives, in the order of the legs."""
+    """Return the amounts to deliver by (deliverer, asset), in the order of the legs."""
     given: dict[tuple[bytes, bytes], int] = {}
     for leg in legs:
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
@@ -24,7 +24,7 @@ def given_by(legs: Iterable[LegRow]) -> dict[tuple[bytes, bytes], int]:
 
 
 def needed_free(read: Reading, identifier: bytes, row: InstructionRow) -> dict[tuple[bytes, bytes], int]:
-    """(giver, asset) -> what an instruction takes of his free units: what he gives, less what is committed to it."""
+    """Return the free units needed by (deliverer, asset): the deliveries less the committed units."""
     given, committed = given_by(legs_of(read.books, identifier)), committed_to(read.books, identifier, row)
     return {side: amount - committed.get(side, 0) for side, amount in given.items()}
 

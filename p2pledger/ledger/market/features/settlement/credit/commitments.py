@@ -113,7 +113,7 @@ def open_position(
         request_indexing(books, place, CommitmentRow.table)
     elif place.time_ms < row.ends_ms:
         return row
-    else:  # Due work may be behind: yesterday's units do not pass into today.
+    else:  # Scheduled tasks may have a backlog, but yesterday's units must not carry over.
         row = return_unused(books, place, position, row, operation)
     midnight_ms = calendar.time_ms(calendar.day_of(place.time_ms) + 1, 0)
     ends_ms = min(max(midnight_ms, place.time_ms + 1), U64_MAX)
@@ -153,7 +153,7 @@ def return_due(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def end_for_order(books: Books, place: BlockContext, reference: bytes) -> None:
-    """An order of authority takes units of a position: it ends, and all of its units are free."""
+    """End a position from which a regulatory order takes units. All of its units become free."""
     position, row = _named(books, reference)
     position.write(books, _ended(books, row))
     position.give_back(books, place, row, position.units(books, row), Order.code)

@@ -57,7 +57,7 @@ _KINDS: Final = (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY, Limi
 
 @dataclass(frozen=True, slots=True)
 class UseRow(PartRow):
-    """CREDIT, under the key of a leg: what it uses of its giver's position, and of a limit of each kind.
+    """CREDIT, under the key of a leg: what it uses of its deliverer's position, and of a limit of each kind.
 
     A row of zeros is not kept.
     """
@@ -68,12 +68,14 @@ class UseRow(PartRow):
     committed: int = 0
     limits: tuple[int, ...] = (0,) * len(_KINDS)
     counted_for: Annotated[tuple[bytes, ...], since(4)] = ()
-    """Of a leg that has taken this over: giver, taker and venue of the first one. The core leaves such rows alone."""
+    """Of a leg that has taken this over: deliverer, receiver and venue of the first one. The core leaves such rows
+    alone.
+    """
     drawn: Annotated[int, since(5)] = 0
     """Committed units that a closing cycle has taken. If it removes the trade, they are committed again."""
 
     def sides(self, row: InstructionRow, leg: LegRow) -> tuple[bytes, ...]:
-        """The giver, the taker and the venue whose counters it uses."""
+        """The deliverer, the receiver and the venue whose counters it uses."""
         return self.counted_for or (leg.giver, leg.taker, row.by)
 
 
@@ -121,9 +123,10 @@ def _freed(row: _Counted, amount: int) -> _Counted:
 
 
 def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
-    """Takes what a venue's new trade gives from the positions at that venue; ``over_limit`` beyond a capped one.
+    """Charge a venue's new trade to the positions committed to it. Refuses ``over_limit`` beyond a capped one.
 
-    A giver whose legs are all covered has agreed by setting the units aside. Returns the row with these affirmations.
+    A deliverer whose legs are all covered has agreed by setting the units aside. Returns the row with these
+    affirmations.
     """
     if books.is_empty(Table.CREDIT):
         return row
@@ -176,7 +179,7 @@ def _use_limit(
 
 
 def committed_to(books: Books, identifier: bytes, row: InstructionRow) -> dict[tuple[bytes, bytes], int]:
-    """(giver, asset) -> the committed units that wait for this trade."""
+    """(deliverer, asset) -> the committed units that wait for this trade."""
     found: dict[tuple[bytes, bytes], int] = {}
     for _, leg, use in _uses(books, identifier):
         if use.committed:
@@ -216,7 +219,7 @@ def draw_commitments(books: Books, place: BlockContext, identifier: bytes, row: 
 
 
 def draw_for_cycle(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> dict[bytes, int]:
-    """As ``draw_commitments``, but reversible. Returns the units by asset and giver (48 bytes)."""
+    """As ``draw_commitments``, but reversible. Returns the units by asset and deliverer (48 bytes)."""
     for index, leg, use in _uses(books, identifier):
         if use.committed:
             position, commitment = _position_for(books, row, leg, use)
@@ -228,7 +231,7 @@ def draw_for_cycle(books: Books, place: BlockContext, identifier: bytes, row: In
 
 
 def drawn_for_cycle(books: Books, identifier: bytes) -> dict[bytes, int]:
-    """Return the committed units that a cycle has taken for a trade, by asset and giver (48 bytes)."""
+    """Return the committed units that a cycle has taken for a trade, by asset and deliverer (48 bytes)."""
     found: dict[bytes, int] = {}
     for _, leg, use in _uses(books, identifier):
         if use.drawn:
@@ -262,7 +265,7 @@ def free_credit(books: Books, identifier: bytes, row: InstructionRow) -> None:
         if use.committed:
             position, commitment = _position_for(books, row, leg, use)
             position.write(books, _freed(commitment, use.committed))
-            if not commitment.is_capped:  # The time of entry has passed, so the next due work returns the units.
+            if not commitment.is_capped:  # The time of entry has passed, so the next scheduled task returns the units.
                 schedule(books, row.entry.time_ms, DueKind.RETURN_COMMITTED, commitment.reference)
         for kind, amount in zip(_KINDS, use.limits, strict=True):
             if amount:

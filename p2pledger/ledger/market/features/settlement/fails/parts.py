@@ -144,7 +144,7 @@ def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: byt
 def greatest_part(
     books: Books, identifier: bytes, row: InstructionRow, trade: Trade, place: BlockContext | None = None
 ) -> int:
-    """The most units, fewer than all, for which every giver has its exact share free or committed to the trade.
+    """The most units, fewer than all, for which every deliverer has its exact share free or committed to the trade.
 
     With ``place``, units reserved for debts do not count.
     """
