@@ -208,7 +208,7 @@ class Peer:
         self.is_introduced: Callable[[bytes], bool] = lambda key: False
         """Whether the shell knows a key as that of a validator, while the state here is too old to know it."""
         self._introduced: set[bytes] = set()
-        """Keys that got a session while they were so. They are checked against the state as soon as possible."""
+        """Keys that got a session while they were so. The state checks them as soon as it can."""
         self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
         """Queries about the machine, not the ledger, by kind: the shell answers them."""
         self.now_ms = 0
