@@ -208,7 +208,7 @@ class Peer:
         self.is_introduced: Callable[[bytes], bool] = lambda key: False
         """Whether the shell knows a key as that of a validator, while the state here is too old to know it."""
         self._introduced: set[bytes] = set()
-        """Keys that got a session while they were so. The state checks them as soon as it can."""
+        """Keys that got a session through ``is_introduced``. They are checked once the state has caught up."""
         self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
         """Queries about the machine, not the ledger, by kind: the shell answers them."""
         self.now_ms = 0
@@ -491,10 +491,10 @@ class Peer:
         self._relay.publish(topic, data, self.now_ms)
 
     def _from_relay(self, session: PeerSession, message: Message) -> None:
-        """A message of the relay; what it brings is taken as if its author had sent it, but for the blame.
+        """Handle a relayed message as if its author had sent it, except for assigning blame.
 
-        A malformed payload or an unsigned batch is not forwarded, and its sender loses score. A relaying node cannot check
-        everything, such as the validators of an epoch or a batch's transactions, so nobody is disconnected for it.
+        A malformed payload or an unsigned batch is not forwarded, and its sender loses score. A relaying node cannot
+        check everything, such as an epoch's validators or a batch's transactions, so nobody is disconnected for it.
         """
         if self._relay is None:
             raise PeerFault("nothing is relayed in this network", code="wrong_role")

@@ -101,62 +101,63 @@ class PeerAddress:
 
 @dataclass(frozen=True, slots=True)
 class ServerConfig:
-    """One node. ``listen_port`` 0 takes a free port at every start; peers may be told anew while it runs."""
+    """``listen_port`` 0 takes a free port at every start; peers may be told anew while it runs."""
 
     directory: Path
     name: str
-    """What people call the node: 1 to 64 bytes."""
+    """The node's display name: 1 to 64 bytes."""
     listen_host: str = "127.0.0.1"
     listen_port: int = 0
     """0 takes a free port at every start."""
     peers: tuple[PeerAddress, ...] = ()
-    """Where other nodes listen: each has a key, a host and a port."""
+    """Other nodes to connect to, each with a key, a host and a port."""
     snapshot_every: int = 2_000
     """Heights between snapshots of the state. Those of a large state are further apart."""
     log_level: str = "info"
-    """What node.log holds: debug, info, warning or error."""
+    """The level of node.log: debug, info, warning or error."""
     network: str = ""
-    """The network manifest by which links are shaped, seen from the directory; none if empty."""
+    """The network manifest that shapes links, relative to the node's directory; none if empty."""
     degree: int = 0
-    """To how many neighbours things are pushed that all others relay; 0: there is a session with everybody."""
+    """The number of neighbours in gossip; 0 connects to every node instead."""
     seeds: tuple[tuple[str, int], ...] | None = None
-    """Host and port of nodes that are asked for others; none where a node is a seed itself. None: nobody is looked for,
-    and the node calls its peers only."""
+    """Host and port of the seed nodes for peer discovery; empty on a seed itself. None disables discovery, so the node
+    connects only to its peers.
+    """
     trace: bool = False
-    """Whether the node writes down when what happened to each batch and block."""
+    """Whether the node records the time of each stage of each batch and block."""
     index: bool = False
-    """Whether an index is kept beside the node: the past by account, row and transaction."""
+    """Whether to keep an index of history by account, row and transaction."""
     index_port: int = 0
     """Where the index listens; 0 takes a free port at every start."""
     from_snapshot: bool = False
-    """Whether a node without blocks starts from a peer's snapshot, and not from the genesis."""
+    """Whether a node without blocks starts from a peer's snapshot instead of the genesis."""
     max_snapshot_mib: int = UNSET
     """If set, the largest snapshot that the node fetches. If left out, only memory and disk limit the size."""
     keep_blocks: int = 0
-    """The node keeps at least so many of the newest blocks and prunes older ones; 0 keeps all (an archive)."""
+    """The node keeps at least this many of the newest blocks and prunes older ones; 0 keeps all (an archive)."""
     address: str = ""
-    """HOST:PORT at which others reach this validator. It announces that to them."""
+    """HOST:PORT that this validator announces to the others."""
     region: str = ""
-    """Where it stands; announced with the address."""
+    """The node's region, announced with the address."""
     read_only: bool = False
-    """It takes no submission and never votes, even if its key has a seat."""
+    """The node accepts no submissions and never votes, even if its key has a seat."""
     metrics: str = ""
-    """HOST:PORT at which /health and /metrics are served; nowhere if empty."""
+    """HOST:PORT at which /health and /metrics are served; disabled if empty."""
     mempool_bytes: int = 16_777_216
-    """Ceiling for transactions that are in no batch yet; 4 MiB at least."""
+    """The most bytes of transactions that are in no batch yet; at least 4 MiB."""
     session_queue_bytes: int = 16_777_216
-    """Ceiling for what waits to be sent in one session; 4 MiB at least."""
+    """The most bytes queued for sending in one session; at least 4 MiB."""
     max_sessions: int = 1_024
-    """Ceiling for sessions with nodes and clients together: 16 to 1,024."""
+    """The most sessions with nodes and clients together: 16 to 1,024."""
     workers: int = 2
-    """Ceiling for threads that check batches, execute blocks and answer views: 1 to 64."""
+    """The most threads that check batches, execute blocks and answer views: 1 to 64."""
     index_keep_days: int = 0
-    """The index keeps the history of at least so many days and prunes older history; 0 keeps all."""
+    """The index keeps the history of at least this many days and prunes older history; 0 keeps all."""
     max_sessions_per_address: int = 256
-    """Ceiling for sessions that callers at one address open: 1 to 1,024. The node's own machine is exempt."""
+    """The most inbound sessions from one address: 1 to 1,024. The node's own machine is exempt."""
 
     def check(self) -> ServerConfig:
-        """BadConfiguration, naming the setting."""
+        """Raise BadConfiguration, naming the invalid setting."""
         if not self.name or len(self.name.encode()) > 64:
             raise BadConfiguration(f"name {self.name!r} must have 1 to 64 bytes")
         if re.search(r"[\x00-\x1f\x7f-\x9f]", self.name):

@@ -28,7 +28,7 @@ def test_an_amount_has_one_meaning_in_every_writing(text: str, decimals: int, un
         ("1.000", 2, "is an ambiguous amount.*Write 1.00 or 1000.00"),
         ("1.234", 0, "is an ambiguous amount.*Write 1 or 1234"),
         ("1.2345", 2, "CNY@ICBC has 2 decimals, 1.2345 has 4"),
-        ("1.5 units", 2, "there are no parts"),
+        ("1.5 units", 2, "have no fractions"),
         ("−5", 2, "amounts are positive"),
     ],
 )
@@ -39,7 +39,7 @@ def test_what_may_mean_two_amounts_is_refused_with_both(text: str, decimals: int
 
 def test_a_count_of_smallest_units_has_no_parts() -> None:
     assert smallest_units("105,025") == 105_025
-    with pytest.raises(InvalidInput, match="there are no parts"):
+    with pytest.raises(InvalidInput, match="have no fractions"):
         smallest_units("1.5")
 
 

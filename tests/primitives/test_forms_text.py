@@ -116,7 +116,7 @@ def test_what_people_may_write(field: f.Field, plain: Any, value: Any) -> None:
 REFUSED: list[tuple[f.Field, Any, str]] = [
     (f.Account("who"), "alicia", "Did you mean alice?"),
     (f.Account("who"), "ALICE", "Did you mean alice?"),
-    (f.Text("name"), "a\0", "which nobody can see"),
+    (f.Text("name"), "a\0", "an invisible character"),
     (f.Number("decimals", most=18), "1.5", "an integer from 0 to 18"),
     (f.Account("who"), "", "'' is not valid for field who. Expected an account"),
     (f.Reference("what"), "T-1", "'T-1' is not valid for field what. Expected 64 hexadecimal digits"),
@@ -133,7 +133,7 @@ REFUSED: list[tuple[f.Field, Any, str]] = [
     (f.Number("decimals", most=18), True, "an integer from 0 to 18"),
     (f.Number("decimals", most=18), "9" * 5_000, "an integer from 0 to 18"),
     (f.OperationCode("operation"), "transfr", "Did you mean transfer?"),
-    (f.Amount("amount"), "1.5", "there are no parts"),
+    (f.Amount("amount"), "1.5", "have no fractions"),
     (f.Amount("amount"), 2**64, "an amount"),
     (f.TimeMs("at"), "2026-03-02T10:00:00", "its offset from UTC"),
     (f.TimeMs("at"), "yesterday", "a time such as"),
@@ -273,7 +273,7 @@ def test_a_salt_is_given_to_what_asks_for_one() -> None:
 
 
 def test_wrong_names_are_answered_with_the_nearest_right_one() -> None:
-    with pytest.raises(InvalidInput, match=r"'set-polcy' is no operation. Did you mean set_policy\?") as caught:
+    with pytest.raises(InvalidInput, match=r"'set-polcy' is not an operation. Did you mean set_policy\?") as caught:
         t.operation_of("set-polcy", {}, NAMES)
     assert caught.value.code == "unknown_operation"
     with pytest.raises(InvalidInput, match=r"no field 'sourc' \(in transfer\). Did you mean source\?"):

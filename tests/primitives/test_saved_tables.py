@@ -53,7 +53,7 @@ def test_lines_are_counted_as_an_editor_does() -> None:
 @pytest.mark.parametrize(
     ("text", "line", "why"),
     [
-        (SEMICOLONS.replace("11.885", "11,88"), 3, "1234.5 has another mark before its decimals than 11,88 in line 2"),
+        (SEMICOLONS.replace("11.885", "11,88"), 3, "1234.5 has a different decimal mark from 11,88 in line 2"),
         (SEMICOLONS.replace("11.885", "11,885").replace("1234.5", "99"), 2, "11,885 is ambiguous"),
         ("Isin;MaxPrice;Volume\nDE0005140008;12;3.000\n", 2, "3.000 is ambiguous"),
         (PLAIN.replace("11.885", "11,885"), 2, "more cells than the header"),

@@ -34,7 +34,7 @@ def test_one_text_in_all_the_forms_in_which_it_is_saved(form: str) -> None:
 @pytest.mark.parametrize(
     ("data", "where", "why"),
     [
-        ("city = 'Zürich'\n".encode("cp1252"), "line 1", "byte FC is no UTF-8: the file is in the code page"),
+        ("city = 'Zürich'\n".encode("cp1252"), "line 1", "byte FC is not valid UTF-8: the file is in the code page"),
         (b"a = 1\r\nb = 2\r\n" + "c = '上海'".encode("gbk"), "line 3", "code page of an older system"),
         (b"a = 1\nb = 'x\0'\n", "line 2", "zero byte"),
         (codecs.BOM_UTF16_LE + b"a\0b", "line 1", "UTF-16-LE"),
@@ -73,7 +73,7 @@ def test_json_is_read_from_any_of_them_and_says_what_is_wrong() -> None:
         ("a = 1\nb ： 5\n", "line 2", "a fullwidth colon where ':' should be"),
         ("a = \u201cx\u201d\n", "line 1", "a left double quotation mark where '\"' should be"),
         ("a ＝ 1\n", "line 1", "a fullwidth equals sign where '=' should be"),
-        ("latency_ms = 1,5\n", "line 1", "A point stands before the decimals"),
+        ("latency_ms = 1,5\n", "line 1", "Use a point as the decimal mark"),
         ("```\na = 1\n", "line 1", ""),
     ],
 )

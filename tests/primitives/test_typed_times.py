@@ -81,8 +81,8 @@ def test_numbers_keep_their_meaning_and_say_it(read: Reader, given: str | int, v
         (read_time_of_day, "24:01", "not a time of day"),
         (read_time_of_day, "9 am", "not a time of day"),
         (read_time_of_day, "1441", "more than the minutes of a day"),
-        (read_weekday, "7", "no weekday"),
-        (read_weekday, "someday", "no weekday"),
+        (read_weekday, "7", "not a weekday"),
+        (read_weekday, "someday", "not a weekday"),
         (read_utc_offset, "-330", "not an offset"),  # three and a half hours, or five and a half
         (read_utc_offset, "+25:00", "not an offset"),
         (read_utc_offset, "2881", "not an offset"),

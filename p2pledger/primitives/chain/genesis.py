@@ -145,7 +145,7 @@ class Genesis:
             raise BadConfiguration(f"engine {self.engine!r} is not known", hint=f"Known: {', '.join(ENGINES)}")
         if self.rules not in RULES_VERSIONS:
             why = f"this program knows {', '.join(map(str, RULES_VERSIONS))}"
-            hint = "Install a newer one"
+            hint = "Install a newer version"
             raise BadConfiguration(f"the genesis begins with rules version {self.rules}", why=why, hint=hint)
         if self.parameters.retention_days and not Gate.RETENTION.applies(self.rules):
             raise BadConfiguration(f"retention_days needs rules version {Gate.RETENTION.since}, not {self.rules}")
@@ -167,7 +167,7 @@ class Genesis:
             try:
                 Policy.decode(member.policy.values())
             except PeerFault as fault:
-                what = f"the policy of member {member.name!r} is not possible"
+                what = f"the policy of member {member.name!r} is not valid"
                 raise BadConfiguration(what, why=str(fault)) from None
         codes = [register.code for register in self.registers]
         if len(set(codes)) != len(codes):

@@ -58,9 +58,9 @@ _ENGINES_OF: Final = {
 _MOST_EPOCH_SLOTS: Final = 16_384
 _BOUNDS: Final = (
     ("max_operations", 65_535, "a receipt names an operation in 16 bits"),
-    ("delegates", 1_024, "a round is worked out again for every block"),
-    ("difficulty_window", 1_024, "the window is written anew with every block"),
-    ("modifier_depth", 1_024, "the modifiers are written anew with every block"),
+    ("delegates", 1_024, "a round is recomputed for every block"),
+    ("difficulty_window", 1_024, "the window is rewritten with every block"),
+    ("modifier_depth", 1_024, "the modifiers are rewritten with every block"),
     ("retention_days", MAX_RETENTION_DAYS, "0 keeps finished records for ever"),
     ("duplicate_window_days", MAX_RETENTION_DAYS, "every identifier in the window takes memory"),
     ("voted_powers", 1, "1 is on, and 0 is off"),
@@ -73,14 +73,14 @@ class Parameters:
     """The order of the fields is the order of the identifiers (from 1) in table PARAMETERS and in the genesis."""
 
     replay_window: int = 10_000
-    """Heights for which a transaction may be valid ahead, and is remembered."""
+    """How many heights ahead a transaction may be valid. It is remembered until it expires."""
     max_operations: int = 256
     """Operations in one transaction."""
     max_signatures: int = 16
     """Signatures on one transaction."""
     max_transaction_bytes: int = 65_536
     max_batch_bytes: int = 262_144
-    """A signed batch."""
+    """The largest signed batch."""
     max_batch_signatures: int = 4_096
     """Transaction signatures in one batch: bounds the work of checking it."""
     block_bytes: int = 4_194_304
@@ -90,43 +90,44 @@ class Parameters:
     max_drift_ms: int = 2_000
     """How far ahead of a voter's clock a block's time may be."""
     lane_bytes: int = 8_388_608
-    """Bytes of one maker's batches that may be held and not yet final."""
+    """Bytes of one maker's batches that a node holds before they are final."""
     view_timeout_ms: int = 1_000
-    """How long a view may take before it is nullified, when all is well."""
+    """How long a view may take before it is nullified, before any backoff."""
     view_timeout_cap_ms: int = 16_000
-    """What the timeout may grow to after nullified views."""
+    """The longest timeout after repeated nullified views."""
     batch_delay_ms: int = 30
-    """How long a node collects transactions at most while a batch of its own waits to be ordered. It has no effect
-    with 16 or more Simplex validators."""
+    """The longest time that a node collects transactions while one of its batches waits to be ordered. It has no effect
+    with 16 or more Simplex validators.
+    """
     block_interval_ms: int = 20
-    """The least time between a block and its parent. Development clusters of Simplex have 5."""
+    """The minimum time between a block and its parent. Development clusters of Simplex use 5."""
     drop_after_heights: int = 2_000
     """A batch that is not ordered by then may be dropped, if it is also older than drop_after_ms."""
     drop_after_ms: int = 120_000
     slot_ms: int = 1_000
-    """The length of a slot of pos, dpos and poa; under pow the time that a block should take."""
+    """The length of a slot under pos, dpos and poa; the target block time under pow."""
     finality_depth: int = 30
-    """Under pow and pos a block is final once so many blocks stand above it."""
+    """Under pow and pos a block is final once this many blocks follow it."""
     epoch_blocks: int = 1_000
-    """Heights for which one set of validators of simplex serves."""
+    """Blocks in one epoch of simplex, during which the validators are fixed."""
     delegates: int = 21
-    """Slots in one round of dpos, and delegates at most that serve in it."""
+    """Slots in one round of dpos, which is also the maximum number of delegates."""
     epoch_rounds: int = 4
     """Rounds for which one set of delegates serves."""
     least_fee: int = 0
     """Native money for each operation of a transaction; 0 = free of charge."""
     block_reward: int = 0
-    """Native money that the first blocks earn their proposers; 0 = none."""
+    """The initial reward in native money for a block's proposer; 0 = none."""
     halving_blocks: int = 0
     """Heights after which the reward is halved; 0 = never."""
     coin_age_cap: int = 1_000
-    """Heights up to which a stake ages."""
+    """The age in heights at which a stake stops gaining weight."""
     modifier_depth: int = 10
-    """Under pos the kernel of a block depends on the chain that many blocks below it."""
+    """Under pos a block's kernel depends on the chain this many blocks earlier."""
     initial_difficulty: int = 65_536
     """Hashes that the first blocks of pow take on average."""
     difficulty_window: int = 45
-    """Blocks by which pow and pos adjust their difficulty."""
+    """The number of recent blocks from which pow and pos adjust their difficulty."""
     due_per_block: int = 1_024
     """The budget of one block for scheduled tasks. A settlement costs its legs, a contract 8 or more, and any other
     task 1. Remaining tasks carry over.
@@ -136,14 +137,14 @@ class Parameters:
     duplicate_window_days: Annotated[int, since(5)] = 0
     """Calendar days for which the identifier of a retired record is refused; 0 = 30."""
     voted_powers: Annotated[int, since(5)] = 0
-    """1 = only a vote gives an office, and time locks bind node keys and decrees too. Founding files have 1."""
+    """1 = only a vote grants an office, and time locks also bind node keys and decrees. Founding files set 1."""
 
     def check(self) -> None:
-        """BadConfiguration where limits contradict each other."""
+        """Raise BadConfiguration if the limits are inconsistent."""
         for item in fields(self):
             value = getattr(self, item.name)
             if type(value) is not int or not (item.name not in MAY_BE_ZERO) <= value < 2**63:
-                kind = "an integer that is not negative" if item.name in MAY_BE_ZERO else "a positive integer"
+                kind = "a non-negative integer" if item.name in MAY_BE_ZERO else "a positive integer"
                 raise BadConfiguration(f"parameter {item.name} must be {kind}, not {value!r}")
         if not self.max_transaction_bytes + BATCH_OVERHEAD_BYTES <= self.max_batch_bytes <= self.block_bytes:
             raise BadConfiguration(

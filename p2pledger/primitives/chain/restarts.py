@@ -124,7 +124,7 @@ class Restart:
         header, block = self.header, self.blocks[-1]
         links = [(low.id, low.height + 1) == (high.header.parent, high.height) for low, high in pairwise(self.blocks)]
         rules = (
-            (header.network_id == genesis_hash[:8], "it is of another network"),
+            (header.network_id == genesis_hash[:8], "it belongs to another network"),
             (self.commits_to(genesis_hash), "it was changed, or does not follow this genesis"),
             (all(links) and self.base_height >= 0, "its blocks are not linked"),
             (not block.digests and not any(each.seal for each in self.blocks), "it has batches or seals"),

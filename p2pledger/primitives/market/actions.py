@@ -35,7 +35,7 @@ class ActionKind(IntEnum):
     DIVIDEND = 1
     """in money, on a share"""
     REDEMPTION = 2
-    """of a bond, whose units cease to be"""
+    """of a bond, whose units are destroyed"""
     AMORTISATION = 3
     """of a part of a bond's principal; the units remain"""
 
@@ -61,7 +61,7 @@ class AnnounceAction(Operation):
     code: ClassVar[int] = 85
     rules_version: ClassVar[int] = 4
     by: Account
-    """The issuer, by the account that pays in."""
+    """The issuer's account that funds the action."""
     salt: Salt
     kind: ActionKind
     asset: AssetName
@@ -77,7 +77,7 @@ class AnnounceAction(Operation):
     rate: Rate = NO_RATE
     days: Annotated[int, within(0, 100_000)] = 0
     year_days: Annotated[int, within(0, 100_000)] = 0
-    """0: ``amount`` is paid as it is, whatever the rate."""
+    """0 pays ``amount`` as given, and ignores the rate."""
     ex_day: Day = 0
     """The ex-date of a dividend: buyers from this day on do not get it. 0: the day after the record date."""
 
@@ -122,18 +122,18 @@ class ServiceBond(Operation):
     code: ClassVar[int] = 94
     rules_version: ClassVar[int] = 4
     by: Account
-    """The issuer, by the account from which the money is drawn."""
+    """The issuer's account from which payments are drawn."""
     asset: AssetName
     per: Amount
     terms: Annotated[bytes, within(1, 4_096)]
-    """Their canonical bytes (docs/market/contracts.md)."""
+    """The canonical encoding of the terms (docs/market/contracts.md)."""
     record_days: Annotated[int, within(1, 30)] = 1
     """Business days from the record date to the payment date."""
     rounding: Rounding = Rounding.DOWN
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
-    """Who is believed about rates: the next one where those before him are silent."""
+    """The sources of rates, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
-    """For how many days a published value counts beyond its own."""
+    """Days after its own date for which a published value stays valid."""
 
 
 ACTION_OPERATIONS: Final = (AnnounceAction, WithdrawAction, FundAction, ServiceBond)

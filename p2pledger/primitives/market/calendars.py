@@ -77,17 +77,17 @@ class SetCalendar(Operation):
     by: Account
     name: _CalendarName
     utc_offset: UtcOffset
-    """Up to the first of the ``offset_changes``."""
+    """It applies until the first of the ``offset_changes``."""
     weekend: Annotated[tuple[Weekday, ...], within(0, 6), ASCENDING]
     """Weekdays without business, 0 = Monday."""
     holidays: Annotated[tuple[_Holiday, ...], within(0, 4096), beyond(1024, 4), ASCENDING]
     opening_minute: TimeOfDay
     cut_off_minute: Annotated[TimeOfDay, within(0, 1440)]
-    """The minute of the local day whose first second is the last that is in time; 1440: the whole day is."""
+    """The cut-off in minutes after local midnight, including its first second; 1440 allows the whole day."""
     settlement_minute: TimeOfDay
     late: Lateness
     working_days: Annotated[tuple[_WorkingDay, ...], within(0, 1024), ASCENDING, since(4)] = ()
-    """Days of the weekend on which there is business all the same."""
+    """Weekend days that are business days nevertheless."""
     half_days: Annotated[tuple[HalfDay, ...], within(0, 1024), ASCENDING, since(4)] = ()
     offset_changes: Annotated[tuple[OffsetChange, ...], within(0, MOST_OFFSET_CHANGES), ASCENDING, since(4)] = ()
 

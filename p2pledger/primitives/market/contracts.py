@@ -40,11 +40,11 @@ class AgreeContract(Operation):
     other: Account
     salt: Salt
     terms: Annotated[bytes, within(1, 4_096)]
-    """Their canonical bytes (docs/market/contracts.md)."""
+    """The canonical encoding of the terms (docs/market/contracts.md)."""
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
-    """Who is believed about prices and rates: the next one where those before him are silent."""
+    """The sources of prices and rates, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
-    """For how many days a published value counts beyond its own."""
+    """Days after its own date for which a published value stays valid."""
 
     @property
     def id(self) -> bytes:
@@ -72,7 +72,7 @@ class ReleaseCollateral(Operation):
     rules_version: ClassVar[int] = 4
     contract: Reference
     by: Account
-    """Whom they secure."""
+    """The secured side."""
     asset: AssetName
     amount: Amount
 
@@ -104,7 +104,7 @@ class PublishValue(Operation):
     rules_version: ClassVar[int] = 4
     by: Account
     name: Annotated[str, within(1, 64)]
-    """As contracts call it, such as ``SHIBOR-3M``."""
+    """The name that contracts use, such as ``SHIBOR-3M``."""
     day: Day
     value: Annotated[str, within(1, 44)]
     """A plain number such as ``0.018``, in its shortest form."""
@@ -127,13 +127,13 @@ class AgreeMargin(Operation):
     contract: Reference
     money: AssetName
     threshold: Amount = 0
-    """So much may stay without cover."""
+    """The exposure that may remain without collateral."""
     minimum_transfer: Amount = 0
-    """Less than this is neither called nor given back."""
+    """Smaller amounts are neither called nor returned."""
     mark: Annotated[str, within(0, 64)] = ""
-    """The published value that says what the contract is worth to its side ``by``. Empty: what is lent."""
+    """The published value that gives the contract's worth to its side ``by``. Empty: the amount lent."""
     eligible: Annotated[tuple[Eligible, ...], within(0, 16)] = ()
-    """What counts as cover beside the money."""
+    """The assets accepted as collateral in addition to the money."""
 
 
 CONTRACT_OPERATIONS: Final = (

@@ -29,7 +29,7 @@ class LimitKind(IntEnum):
 
     @property
     def title(self) -> str:
-        """Its name for people."""
+        """Its display name."""
         return "credit line" if self is LimitKind.CREDIT else f"{self.name.lower()} limit"
 
 
@@ -72,7 +72,7 @@ class CommitUnits(Operation):
     asset: AssetName
     amount: Amount
     calendar: Annotated[str, within(0, 16)] = ""
-    """Whose midnight ends the day; empty: UTC."""
+    """The calendar whose midnight ends the day; empty: UTC."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ class ReserveUnits(Operation):
     asset: AssetName
     amount: Amount
     calendar: Annotated[str, within(0, 16)] = ""
-    """Whose midnight ends the day; empty: UTC."""
+    """The calendar whose midnight ends the day; empty: UTC."""
 
 
 @dataclass(frozen=True, slots=True)

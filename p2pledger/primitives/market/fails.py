@@ -35,7 +35,7 @@ class PenaltyRate(Formed):
     category: Annotated[str, within(1, 24)]
     rate: Rate
     cfi: Annotated[str, within(0, 6)] = ""
-    """Securities whose CFI code begins so belong to it, unless the market names another category for them."""
+    """Securities whose CFI code has this prefix belong to the category, unless the market assigns another."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,19 +73,19 @@ class SetFailRules(Operation):
     money: AssetName
     """Reference prices are quoted, and penalties paid, in this money."""
     publishers: Annotated[tuple[Account, ...], within(1, 4)]
-    """Who publishes reference prices: the next one where those before it are silent."""
+    """The sources of reference prices, in order of precedence."""
     rates: Annotated[tuple[PenaltyRate, ...], within(1, 32)] = EU_2017_389
     """The last one applies to securities of no other category."""
     securities: Annotated[tuple[Categorised, ...], within(0, 1_000)] = ()
-    """They are added to those that the market has named before."""
+    """Categories of single securities, added to the market's earlier ones."""
     cash_rate: Rate = NO_RATE
-    """For a lack of cash, for a year of 360 days: the central bank's overnight rate. Below 0% it counts as 0%."""
+    """The annual rate (360 days) for a lack of cash: the central bank's overnight rate, with a floor of 0%."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
-    """For how many days a published price counts beyond its own."""
+    """Days after its own date for which a published price stays valid."""
     buy_in_days: Annotated[int, within(0, 20)] = 4
     """Business days from the settlement date to the buy-in; 0: there is none."""
     retry_minutes: Annotated[int, within(0, 1_440)] = 0
-    """A failing trade is tried again so often until the cut-off, at least 5; 0: once a business day."""
+    """Minutes between retries of a failing trade until the cut-off, at least 5; 0: once a business day."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +112,7 @@ class AllowPartial(Operation):
     instruction: Annotated[Reference, OPTIONAL] = b""
     asset: Annotated[AssetName, OPTIONAL] = b""
     least: Amount = 0
-    """The least quantity of a part. It needs ``asset``."""
+    """The minimum quantity of a part. It needs ``asset``."""
 
 
 @dataclass(frozen=True, slots=True)

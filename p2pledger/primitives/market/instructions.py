@@ -84,12 +84,12 @@ class Instruct(Operation):
     salt: Salt
     origin: Origin
     counterparty: Annotated[Account, OPTIONAL]
-    """Who must agree, by an instruction of his own or by affirming this one; empty: everybody who gives."""
+    """The party that must agree, by a matching instruction or an affirmation; empty: all deliverers."""
     reference: Annotated[str, within(0, 35)]
     trade_day: Day
     settle_day: Day
     calendar: Annotated[str, within(0, 16)]
-    """Its name; empty: every day is a business day of UTC without a cut-off."""
+    """The calendar's name; empty: every UTC day is a business day, without a cut-off."""
     tolerance: Annotated[Amount, counted(of="legs")]
     """By how much a cash amount of the counterparty may differ, in the asset's smallest unit."""
     leg_count: Annotated[int, within(1, MOST_LEGS)]
@@ -102,7 +102,7 @@ class Instruct(Operation):
 
     @property
     def digest(self) -> bytes:
-        """``legs_digest`` of its terms and the legs that it brings: with all legs, what is affirmed."""
+        """The ``legs_digest`` of its terms and legs. For a complete instruction this is the digest to affirm."""
         return legs_digest(self.legs, terms_digest(self.trade_day, self.settle_day, self.calendar))
 
 
@@ -115,7 +115,7 @@ class AddLegs(Operation):
     instruction: Reference
     by: Account
     first: Annotated[int, within(0, MOST_LEGS)]
-    """The number of the first of these legs, counted from 0: as many as are there."""
+    """The index of the first of these legs, which equals the number of legs entered so far."""
     legs: Annotated[tuple[Leg, ...], within(1, _MOST_LEGS_AT_ONCE)]
 
 

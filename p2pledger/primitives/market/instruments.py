@@ -40,9 +40,9 @@ class Nature(IntEnum):
     """The legal nature of a holding in this register."""
 
     NATIVE = 0
-    """it carries title: the register is where the instrument lives"""
+    """it carries title: this is the instrument's own register"""
     MIRROR = 1
-    """it repeats what another register holds, and never counts in supply"""
+    """it reflects the holdings of another register, and never counts in supply"""
 
 
 class InstrumentStatus(IntEnum):

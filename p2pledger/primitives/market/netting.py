@@ -55,9 +55,9 @@ class SetNetting(Operation):
     eligible: Annotated[tuple[Eligible, ...], within(0, 16)] = ()
     """What counts as cover in addition to the money."""
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
-    """Whose prices count: the first who has one."""
+    """The sources of prices, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
-    """For how many days after its own a price counts."""
+    """Days after its own date for which a published price stays valid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class JoinMarket(Operation):
     market: _Market
     money: AssetName
     cap: Annotated[Amount, counted(of="money")] = 0
-    """The cover that it must keep. Also the most that it may owe in a cash cycle, or to a central counterparty."""
+    """The cover that it must keep, and the most that it may owe in a cash cycle or to a central counterparty."""
     terms: Annotated[int, within(1, 2**32 - 1)] = 1
     """The version of the market's terms that it agrees to."""
 

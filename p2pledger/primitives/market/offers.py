@@ -31,7 +31,7 @@ class PlaceOffer(Operation):
     expires_ms: TimeMs
     """The last millisecond at which it can be taken."""
     taker: Annotated[Account, OPTIONAL]
-    """Who alone may take it; empty: whoever comes first."""
+    """The only account that may take it; empty: anybody."""
 
     @property
     def id(self) -> bytes:

@@ -62,9 +62,9 @@ class Order(Operation):
     """The last moment of an appeal; 0: as long as the order stands."""
     consumes: Annotated[tuple[Annotated[Bucket, up_to(Bucket.PENDING)], ...], within(0, 5)] = ()
     catches_later: bool = False
-    """Whether it also reaches units that come in after it."""
+    """Whether it also covers units that arrive later."""
     target: Annotated[Account, OPTIONAL] = b""
-    """Who gets what is taken."""
+    """The account that receives the seized units."""
     lifts: Annotated[Reference, OPTIONAL] = b""
     """The order that a release lifts."""
     only: Annotated[tuple[Reference, ...], within(0, 256), since(5)] = ()

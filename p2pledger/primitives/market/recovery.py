@@ -31,7 +31,7 @@ class SetRecovery(Operation):
     threshold: Annotated[int, within(0, _MOST_GUARDIANS)]
     lock_hours: Annotated[int, within(1, _MOST_HOURS)] = 48
     may_suspend: bool = False
-    """Whether the guardians may switch the present keys off while the time lock runs."""
+    """Whether the guardians may suspend the current keys during the time lock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ class CancelRecovery(Operation):
     rules_version: ClassVar[int] = 4
     account: Account
     number: int
-    """Which of the account's recoveries, so that signatures against one do not stop a later one."""
+    """The recovery's number, so that signatures against one recovery cannot cancel a later one."""
     by: Annotated[tuple[Account, ...], within(1, _MOST_GUARDIANS), ASCENDING]
 
 

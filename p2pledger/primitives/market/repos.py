@@ -82,13 +82,13 @@ class AgreeRepoTerms(Operation):
     eligible: Annotated[tuple[Eligible, ...], within(1, 16)]
     """The securities that count as collateral, each with its haircut."""
     publishers: Annotated[tuple[Account, ...], within(1, 4)]
-    """Who is believed about prices: the next one where those before are silent."""
+    """The sources of prices, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 3
-    """For how many days a price counts beyond its own."""
+    """Days after its own date for which a published price stays valid."""
     threshold: Amount = 0
     """A shortfall up to this amount is not called."""
     grace_days: Annotated[int, within(0, 30)] = 1
-    """A call or a late payment has until the cut-off so many business days later."""
+    """A margin call or late payment is due at the cut-off this many business days later."""
     price_tolerance: Rate = NO_RATE + BILLION // 20
     """How far a price obtained in a close-out may be from the published one."""
     year_days: Annotated[int, within(360, 365)] = 365
@@ -108,7 +108,7 @@ class OpenRepo(Operation):
     code: ClassVar[int] = 105
     rules_version: ClassVar[int] = 4
     seller: Account
-    """Gives the collateral and owes the cash."""
+    """Delivers the collateral and owes the cash."""
     buyer: Account
     salt: Salt
     kind: RepoKind

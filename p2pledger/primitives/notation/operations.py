@@ -235,11 +235,9 @@ def _table(name: str, form: Form, plain: Plain) -> Mapping[str, Plain]:
     if not isinstance(plain, Sequence) or isinstance(plain, bytes) or len(plain) != len(form):
         listed = isinstance(plain, Sequence) and not isinstance(plain, bytes | str)
         shown = ",".join(str(part) for part in plain) if listed else str(plain)
-        why = (
-            "a comma parts its fields, so amounts are written without any" if listed and len(plain) > len(form) else ""
-        )
+        why = "commas separate its fields, so write amounts without commas" if listed and len(plain) > len(form) else ""
         hint = f"It has {', '.join(part.name for part in form)}"
-        raise InvalidInput(f"{shown[:80]!r} is no {name}", why=why, hint=hint, code="bad_field")
+        raise InvalidInput(f"{shown[:80]!r} is not a valid {name}", why=why, hint=hint, code="bad_field")
     return {part.name: value for part, value in zip(form, plain, strict=True)}
 
 

@@ -149,8 +149,8 @@ def operation_kind(name: str) -> type[Operation]:
     """The operation of this name; a dash is as good as an underscore. InvalidInput ``unknown_operation``."""
     found = NAMES.get(name.replace("-", "_"))
     if found is None:
-        hint = meant(name.replace("-", "_"), NAMES) or "docs/reference/operations.md has them all"
-        raise InvalidInput(f"{name!r} is no operation", hint=hint, code="unknown_operation")
+        hint = meant(name.replace("-", "_"), NAMES) or "docs/reference/operations.md lists them all"
+        raise InvalidInput(f"{name!r} is not an operation", hint=hint, code="unknown_operation")
     return found
 
 
@@ -217,13 +217,13 @@ def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") ->
             return _SWITCH[plain.lower()]
         case Lei() if isinstance(plain, str) and len(plain) == field.most and plain.endswith(("00", "01", "99")):
             why = f"it ends in {plain[-2:]}, and the check digits of an LEI are 02 to 98"
-            hint = "Look it up again: no such LEI was ever given"
-            raise InvalidInput(f"{plain!r} is no LEI", why=why, hint=hint, code="bad_field")
+            hint = "Check it: no such LEI can have been issued"
+            raise InvalidInput(f"{plain!r} is not an LEI", why=why, hint=hint, code="bad_field")
         case Text():
             if not isinstance(plain, str) or not _encodes(plain, field.least, field.most):
                 raise wrong(field, plain)
             if unseen := _UNSEEN.search(plain):
-                what = f"field {field.name} holds {unseen[0]!r}, which nobody can see"
+                what = f"field {field.name} holds {unseen[0]!r}, an invisible character"
                 raise InvalidInput(what, hint="Type it anew", code="bad_field")
             return plain
         case SigningPolicy():

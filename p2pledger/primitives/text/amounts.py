@@ -25,7 +25,7 @@ def units_of(text: str, decimals: int, asset: str) -> int:
     whole, _, fraction = _number(text).partition(".")
     if len(fraction) > decimals:
         if len(fraction) == 3 and whole != "0":
-            why = f"{asset} has {decimals} decimals, {text} has 3; or does the point part thousands?"
+            why = f"{asset} has {decimals} decimals, {text} has 3; or does the point separate thousands?"
             meant = (f"{whole}.{fraction[:decimals]}", f"{whole}{fraction}.{'0' * decimals}")
             hint = f"Write {' or '.join(each.rstrip('.') for each in meant)}"
             raise InvalidInput(f"{text!r} is an ambiguous amount", why=why, hint=hint, code="bad_amount")
@@ -38,7 +38,7 @@ def smallest_units(text: str) -> int:
     """A count of smallest units. InvalidInput for what is no whole number."""
     whole, _, fraction = _number(text).partition(".")
     if fraction:
-        why = "it counts in smallest units, of which there are no parts"
+        why = "it counts in smallest units, which have no fractions"
         hint = "1.50 of money with two decimals are 150 units"
         raise InvalidInput(f"{text!r} is not an amount here", why=why, hint=hint, code="bad_amount")
     return _counted(whole, text)
@@ -65,7 +65,7 @@ def _number(text: str) -> str:
     except ValueError:
         hint = "For example 100 or 1050.25"
         if re.fullmatch(r"[\d. ]+,\d*", narrow(text), re.ASCII):
-            hint = "Write a point before the decimals, as in 1050.25; a comma parts thousands"
+            hint = "Write a point before the decimals, as in 1050.25; a comma separates thousands"
         raise InvalidInput(f"{text!r} is not an amount", hint=hint, code="bad_amount") from None
     if number.startswith("-"):
         raise InvalidInput(f"{text} is not an amount: amounts are positive", code="bad_amount")

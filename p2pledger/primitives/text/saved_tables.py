@@ -141,7 +141,7 @@ class Table:
                     doubt = doubt or (number, cell)
         if len(seen) == 2:
             (line, cell), (other_line, other) = sorted(seen.values())
-            why = f"{other} has another mark before its decimals than {cell} in line {line}"
+            why = f"{other} has a different decimal mark from {cell} in line {line}"
             raise self.fault(other_line, why, _POINT_OR_COMMA)
         if doubt is not None and not seen:
             raise self.fault(

@@ -53,7 +53,9 @@ def text_of(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput
     except UnicodeDecodeError as fault:
         before = data[: fault.start].decode(encoding, "replace")
         shown = data[fault.start : fault.start + 1].hex().upper()
-        why = f"byte {shown} is no {encoding.upper()}: the file is in the code page of an older system, or damaged"
+        why = (
+            f"byte {shown} is not valid {encoding.upper()}: the file is in the code page of an older system, or damaged"
+        )
         raise error(
             "the text cannot be read", where=_place(where, before), why=why, hint=_SAVE_AS_UTF8, code=code
         ) from None
@@ -173,4 +175,4 @@ def _lookalikes(text: str, fault: str) -> str:
         plain = unicodedata.normalize("NFKC", letter).translate(_QUOTES)
         if letter != plain and plain in _MARKS_OF_SYNTAX:
             return f"The line has a {unicodedata.name(letter).lower()} where {plain!r} should be"
-    return "A point stands before the decimals" if re.search(r"\d,\d", line) else ""
+    return "Use a point as the decimal mark" if re.search(r"\d,\d", line) else ""

@@ -112,14 +112,14 @@ def read_weekday(given: str | int, say: Say = silent) -> int:
     text, number = _read(given)
     if number is not None:
         if number > 6:
-            raise ValueError(f"{text} is no weekday")
+            raise ValueError(f"{text} is not a weekday")
         say(f"{text} was taken as {_DAY_NAMES[number].title()}, since 0 is Monday here")
         return number
     name = text.lower().removesuffix(".")
     for weekday, names in enumerate(zip(WEEKDAYS, _DAY_NAMES, strict=True)):
         if name in names:
             return weekday
-    raise ValueError(f"{text} is no weekday")
+    raise ValueError(f"{text} is not a weekday")
 
 
 def read_utc_offset(given: str | int, say: Say = silent) -> int:
