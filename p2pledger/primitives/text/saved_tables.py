@@ -183,7 +183,7 @@ def rows_below(lines: Iterable[str], header: int, separator: str) -> Iterator[tu
 def number_in(cell: str, point: str, *, is_whole: bool = False) -> str:
     """Return a cell's number with a point and no needless zeros. A ValueError's text follows the column's name."""
     if len(cell) > _MAX_NUMBER_LENGTH:
-        raise ValueError(f"has more than {_MAX_NUMBER_LENGTH} characters, which is no number")
+        raise ValueError(f"has more than {_MAX_NUMBER_LENGTH} characters, too many for a number")
     if scientific := _SCIENTIFIC.fullmatch(cell):
         first, others, power = scientific[1], scientific[2], int(scientific[3])
         if is_whole and len(others) >= power and not others[power:].strip("0"):
@@ -192,10 +192,10 @@ def number_in(cell: str, point: str, *, is_whole: bool = False) -> str:
     try:
         whole, _, fraction = plain_number(cell, point).partition(".")
     except ValueError:
-        raise ValueError(f"is {cell!r}, which is no number") from None
+        raise ValueError(f"is {cell!r}, which is not a number") from None
     fraction = fraction.rstrip("0")
     if is_whole and fraction:
-        raise ValueError(f"is {cell!r}, which is no whole number")
+        raise ValueError(f"is {cell!r}, which is not a whole number")
     return f"{whole}{'.' if fraction else ''}{fraction}"
 
 
