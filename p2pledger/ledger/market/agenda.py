@@ -88,7 +88,8 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
     run.open_block()
     books = Books(branch)
     schedule_reindexing(books, place)
-    begin_summing(books, place)  # For orders of an earlier rules version.
+    if not books.is_empty(Table.ORDERS_OVER):
+        begin_summing(books, place)  # For orders of an earlier rules version.
     books.post(branch)
     budget = place.spec.parameters.due_per_block
     spent = 0

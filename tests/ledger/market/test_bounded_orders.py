@@ -262,7 +262,8 @@ def test_the_list_of_holds_agrees_with_the_guard_and_keeps_as_much_in_place(monk
         exact = held.holds_on(books, world.place, BOND, ALICE)
         monkeypatch.setattr(held, "MAX_SPOTS", dice.randint(1, 2))
         listed = held.holds_on(books, world.place, BOND, ALICE)
-        assert sum(each.amount for each in listed) == sum(each.amount for each in exact), seed
+        excess = sum(each.amount for each in listed) - sum(each.amount for each in exact)
+        assert excess == 0 if prior_rights.are_summed(books) else excess >= 0, seed
         for each in listed:
             if each.spot.reference != NOBODY:
                 assert held.holds_on(books, world.place, BOND, ALICE, each.spot) == [each], seed

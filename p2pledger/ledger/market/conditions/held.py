@@ -166,6 +166,9 @@ def parts_to_hold(
     for counts_held, bucket, account in product((False, True), order.buckets, accounts):
         for spot, amount in spots.reached(account, bucket, counts_unread=not order.consumes) if left else ():
             part = min(left, held[account, spot] if counts_held else amount - held[account, spot])
+            if part and spot == UNREAD_SPOT and len(accounts) > 1 and not are_summed(books):
+                # They may be pledged, and the split is final: the other accounts would keep units that it can stop.
+                raise Refused(Reason.ORDER_TOO_WIDE, rule=f"over {MAX_SPOTS} locks and encumbrances: name an account")
             parts[account] += part
             left -= part
     if left and _names_encumbrances(order) and spots.unread.keys() & parts.keys():
@@ -212,6 +215,15 @@ def _serve(
                 left_asked = None if left_asked is None else left_asked - part
         return part
 
+    def list_unread(hold: _Hold, each: bytes, bucket: Bucket, wanted: int, outcome: Outcome) -> None:
+        """List the units that an order may stop in unread spots. They cover no part of its quantity."""
+        first = next((found for found in hold.order.buckets if found is not Bucket.FREE), None)
+        for spot, amount in spots.unread.get(each, {}).items():
+            part = min(wanted, amount - taken.get((each, spot), 0))
+            if part and bucket is (first if spot == UNREAD_SPOT else spot.bucket):
+                taken[each, spot] = taken.get((each, spot), 0) + part
+                result.append((each, Held(hold.identifier, spot, part, outcome)))
+
     holds = sorted(_holds(books, place, over, tuple(accounts)), key=lambda hold: hold.turn)
     counts_unread = are_summed(books) and not any(_names_encumbrances(hold.order) for hold in holds)
     for hold in holds:
@@ -241,11 +253,8 @@ def _serve(
                 wanted -= hold_in(hold, each, spot, amount, wanted, TABLE[bucket, power])
                 if not wanted or left_asked == 0:
                     break
-        if asked is None and not counts_unread and any(bucket is not Bucket.FREE for bucket in buckets):
-            # The order stops each unread spot that is asked about. A list of all holds shows the rest of it there.
-            for each in hold.accounts:
-                for spot, amount in spots.unread.get(each, {}).items():
-                    wanted -= hold_in(hold, each, spot, amount, wanted, TABLE[spot.bucket, power])
+            if asked is None and not counts_unread:
+                list_unread(hold, each, bucket, wanted, TABLE[bucket, power])
     return result
 
 

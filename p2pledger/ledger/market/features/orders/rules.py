@@ -115,9 +115,9 @@ class OrderRule:
             schedule(books, min(order.expires_ms + 1, U64_MAX), DueKind.ORDER_EXPIRY, identifier)
         limits = OrderLimits(books, place)
         if not order.takes:
+            begin_summing(books, place)
             _freeze(books, place, identifier, order)
             limits.require_room(_require_order(books, identifier))
-            begin_summing(books, place)
             return
         effects = take_all(books, place, identifier, order, limits)
         order = replace(_require_order(books, identifier), effects=effects)

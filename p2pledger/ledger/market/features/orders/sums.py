@@ -19,7 +19,6 @@ from p2pledger.ledger.market.holdings.prior_rights import (
     sum_key,
 )
 from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.versions import Gate
 
 ENCUMBRANCE_PAGE: Final = 1_024
@@ -27,12 +26,8 @@ _ROWS_PER_UNIT: Final = 32
 
 
 def begin_summing(books: Books, place: BlockContext) -> None:
-    """Start the sums if an order stands and the network has none yet. The first page is added at once."""
-    if (
-        place.has(Gate.BOUNDED_ORDERS)
-        and not books.is_empty(Table.ORDERS_OVER)
-        and books.row(Summed, SUMMED_KEY) is None
-    ):
+    """Start the sums if the network has none yet. The first page is added at once."""
+    if place.has(Gate.BOUNDED_ORDERS) and books.row(Summed, SUMMED_KEY) is None:
         books.put(Summed, SUMMED_KEY, Summed())
         sum_buckets(books, place, bytes(32))
 

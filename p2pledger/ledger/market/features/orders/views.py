@@ -70,7 +70,7 @@ def _order_line(identifier: bytes, row: OrderRow) -> OrderLine:
         row.party,
         row.account,
         row.asset,
-        row.quantity,
+        sum(effect.amount for effect in row.effects) if row.only else row.quantity,  # 0 would mean everything.
         row.expires_ms,
         len(row.appeals),
         row.document,
