@@ -61,6 +61,9 @@ refused with a list of the candidates. Blocks, retired records and transactions 
 with an index. In a closed network a prefix finds only records that you may read; a transaction, and another party's
 account or offer, need 16 digits. Digests that you sign, such as `--legs` of `instruction affirm`, need all digits.
 
+Every list takes `--csv`: all pages in UTF-8, with whole identifiers, plain decimal numbers and ISO 8601 dates. Text
+that a spreadsheet would execute as a formula gets a leading apostrophe. Totals and notes go to stderr.
+
 | exit code | meaning |
 |---|---|
 """

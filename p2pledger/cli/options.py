@@ -23,6 +23,7 @@ InstitutionOption = Annotated[
     Path, typer.Option("--directory", "-d", envvar="P2PLEDGER_DIRECTORY", help="The institution's directory.")
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="One JSON object on stdout.")]
+CsvOption = Annotated[bool, typer.Option("--csv", help="The whole list as CSV on stdout.")]
 NodeOption = Annotated[str, typer.Option("--node", help="The node to ask; any that runs if not given.")]
 
 DEFAULT_DIRECTORY = Path("p2pledger-cluster")

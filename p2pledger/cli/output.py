@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import errno
+import inspect
 import io
 import json
 import math
@@ -12,12 +13,16 @@ import re
 import signal
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import redirect_stdout
 from contextvars import ContextVar
+from decimal import Decimal
 from functools import wraps
-from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, TextIO, TypeVar
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, TextIO, TypeAlias, TypeVar
 from unicodedata import combining, east_asian_width
 
 from p2pledger.cli.marks import marking, stale_field
+from p2pledger.cli.options import CsvOption
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
@@ -42,6 +47,12 @@ __all__ = [
 Parameters = ParamSpec("Parameters")
 Result = TypeVar("Result")
 Line = TypeVar("Line")
+Column: TypeAlias = tuple[str, Callable[[Line], object]]
+"""A title, and the function that gives the cell of a line. The title begins with ``+`` if only CSV has the column, or
+with ``-`` if only the table has it, and then with ``>`` for numbers. A table leaves a title in parentheses blank."""
+_DATE = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
+_NUMBER = re.compile(r"[+-]?[0-9][0-9,]*(\.[0-9]+)?")
+_csv_stream: ContextVar[TextIO | None] = ContextVar("csv_stream", default=None)
 _arguments: ContextVar[Mapping[str, Any] | None] = ContextVar("arguments", default=None)
 
 
@@ -195,12 +206,90 @@ def _width(text: str) -> int:
     return sum(0 if combining(letter) else 2 if east_asian_width(letter) in "WF" else 1 for letter in text)
 
 
-def listing(lines: Iterable[Line], *columns: tuple[str, Callable[[Line], object]]) -> str:
-    """A plain table of ``lines``. A column is its title and what it shows of a line; ``>`` before the title aligns both
-    to the right."""
+def listing(lines: Iterable[Line], *columns: Column[Line]) -> str:
+    """Return a plain table of ``lines``."""
+    columns = tuple((re.sub(r"^-|\(.*\)$", "", title), cell) for title, cell in columns if title[:1] != "+")
     titles = [title.removeprefix(">") for title, _ in columns]
     rows = [[shown(line) for _, shown in columns] for line in lines]
     return table(titles, rows, right=[title[1:] for title, _ in columns if title.startswith(">")])
+
+
+def print_list(lines: Iterable[Line], *columns: Column[Line], is_quiet: bool = False) -> None:
+    """Print the list of a ``list_command``: as a table, or with ``--csv`` as CSV. ``is_quiet`` omits an empty table."""
+    if not wants_csv():
+        if (lines := list(lines)) or not is_quiet:
+            print(listing(lines, *columns))
+        return
+    chosen = [(title.removeprefix("+"), cell) for title, cell in columns if title[:1] != "-"]
+    rows = ([_csv_value(title, cell(line)) for title, cell in chosen] for line in lines)
+    with redirect_stdout(_csv_stream.get()):
+        print_csv([re.sub(r"\W+", "_", title).strip("_").lower() for title, _ in chosen], rows)
+
+
+def print_rows(titles: Sequence[str], rows: Iterable[Sequence[object]], *, is_quiet: bool = False) -> None:
+    """Like ``print_list``, for rows of cells."""
+    print_list(rows, *((title, itemgetter(at)) for at, title in enumerate(titles)), is_quiet=is_quiet)
+
+
+def _csv_value(title: str, value: object) -> str | Decimal:
+    text = str(value)
+    return Decimal(text.replace(",", "")) if title.startswith(">") and _NUMBER.fullmatch(text) else text
+
+
+def print_csv(titles: Sequence[str], rows: Iterable[Sequence[str | Decimal]]) -> None:
+    """Print CSV in UTF-8 with a byte order mark. Text is quoted so that a spreadsheet does not execute it."""
+    from p2pledger.data.formats import text_cell
+
+    def cell(value: str | Decimal) -> str:
+        if isinstance(value, Decimal):
+            return f"{value:f}"
+        return value if not value or _DATE.fullmatch(value) else text_cell(value)
+
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(encoding="utf-8")
+    sys.stdout.write(f"\ufeff{','.join(titles)}\r\n")
+    for row in rows:
+        sys.stdout.write(",".join(map(cell, row)) + "\r\n")
+    sys.stdout.flush()
+
+
+def one_format(as_json: bool, as_csv: bool) -> str:
+    """Return json, csv or table."""
+    if as_json and as_csv:
+        raise InvalidInput("--json and --csv exclude each other", hint="Give one of them", code="usage")
+    return "json" if as_json else "csv" if as_csv else "table"
+
+
+def wants_csv() -> bool:
+    """Return whether a ``list_command`` runs with ``--csv``. It then fetches all pages."""
+    return _csv_stream.get() is not None
+
+
+def short_id(identifier: bytes, digits: int = 16) -> str:
+    """Return the prefix of an identifier that a table shows, or all digits for CSV."""
+    return identifier.hex() if wants_csv() else identifier.hex()[:digits]
+
+
+def list_command(function: Callable[..., None]) -> Callable[..., None]:
+    """Like ``command``, and adds ``--csv``. Only ``print_list`` then writes to stdout; all else goes to stderr."""
+
+    @wraps(function)
+    def run(*args: Any, as_csv: bool = False, **kwargs: Any) -> None:
+        if one_format(bool(kwargs.get("as_json")), as_csv) != "csv":
+            function(*args, **kwargs)
+            return
+        token = _csv_stream.set(sys.stdout)
+        try:
+            with redirect_stdout(sys.stderr):
+                function(*args, **kwargs)
+        finally:
+            _csv_stream.reset(token)
+
+    signature = inspect.signature(function, eval_str=True)
+    option = inspect.Parameter("as_csv", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=CsvOption)
+    run.__signature__ = signature.replace(parameters=[*signature.parameters.values(), option])  # type: ignore[attr-defined]
+    run.__annotations__ = {**function.__annotations__, "as_csv": CsvOption}
+    return command(run)
 
 
 def arguments() -> Mapping[str, Any]:

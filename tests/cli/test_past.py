@@ -15,6 +15,7 @@ from p2pledger.primitives.market.repos import OpenRepo
 from p2pledger.primitives.names import account_named, object_id
 from p2pledger.sync import Cluster, Ledger
 from tests.cli.commands import Command, Done
+from tests.cli.test_csv import rows_of
 from tests.cluster.test_contracts import loan
 from tests.cluster.waiting import wait_at_rest
 from tests.test_reference_pages import commands_of
@@ -133,6 +134,9 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
 
     height = cluster.portal.call(wait_at_rest, cluster.inner)
     then = {name: ask(name).values for name in asked}
+    for name in asked:
+        if "--csv" in p2pledger(*name.split(), "--help").data:
+            rows_of(p2pledger, *name.split(), *asked[name], *place)
     ledger.transfer("broker-1", "broker-2", BOND, 999_000).check()
     ledger.market.cancel(by="broker-1", instruction="T-1").check()
     for name, values in then.items():

@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, emit, listing, say
+from p2pledger.cli.output import (
+    command,
+    counted,
+    emit,
+    list_command,
+    print_list,
+    say,
+)
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
@@ -229,7 +236,7 @@ def show(
 
 
 @app.command("list")
-@command
+@list_command
 def listed(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
     """List all proposals, decrees of the operator, and changes by node keys.
 
@@ -251,16 +258,15 @@ def listed(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = ""
     if as_json:
         emit_statement("proposal.list", answer, lines=plain_of(tuple(lines)))
         return
-    if lines:
-        print(
-            listing(
-                lines,
-                (">number", lambda line: line.number),
-                ("by", lambda line: f"{line.by} (decree)" if line.is_decree else line.by),
-                ("title", lambda line: line.title),
-                ("status", standing_text),
-            )
-        )
+    print_list(
+        lines,
+        (">number", lambda line: line.number),
+        ("by", lambda line: f"{line.by} (decree)" if line.is_decree else line.by),
+        ("title", lambda line: line.title),
+        ("status", standing_text),
+        ("+id", lambda line: line.id.hex()),
+        is_quiet=True,
+    )
     say(f"{counted(len(lines), 'proposal')} at height {answer.height}")
 
 

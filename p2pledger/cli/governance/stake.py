@@ -11,7 +11,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.output import (
+    command,
+    counted,
+    emit,
+    list_command,
+    print_list,
+    print_rows,
+    say,
+)
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
 from p2pledger.cli.shared.views import line_of
 from p2pledger.cli.usage import native_money
@@ -37,7 +45,7 @@ def delegates() -> None:
 
 
 @app.command("show")
-@command
+@list_command
 def stake_show(
     member: Annotated[str, typer.Argument(help="A member or a node; everybody if not given.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -95,7 +103,7 @@ def stake_show(
         emit("p2pledger.stake/1", {"height": height, "stakes": lines, "free": free})
         return
     ages = consortium.genesis.engine == "pos"
-    titles = ("owner", "amount", "since", "coin-age" if ages else "", "for", "id")
+    titles = ("owner", ">amount", ">since", ">coin-age" if ages else "-", "for", "id")
     cells = [
         (
             line["owner"],
@@ -107,7 +115,7 @@ def stake_show(
         )
         for line in lines
     ]
-    print(table(titles, cells, right=("amount", "since", "coin-age")))
+    print_rows(titles, cells)
     if member:
         say(f"free native money: {sum(free.values()):,}")
     age = f"; coin-age for a block at height {height + 1}" if ages else ""
@@ -195,7 +203,7 @@ def undelegate(
 
 
 @delegates_app.command("show")
-@command
+@list_command
 def delegates_show(
     directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False
 ) -> None:
@@ -271,10 +279,15 @@ def delegates_show(
             },
         )
     else:
-        print(table(("delegate", "staked", "made", "missed", "withheld"),
-                    [(line["delegate"], f"{line['staked']:,}", line["made"], line["missed"], line["withheld"])
-                     for line in lines],
-                    right=("staked", "made", "missed", "withheld")))  # fmt: skip
+        print_list(
+            lines,
+            ("delegate", lambda line: line["delegate"]),
+            (">staked", lambda line: f"{line['staked']:,}"),
+            (">made", lambda line: line["made"]),
+            (">missed", lambda line: line["missed"]),
+            (">withheld", lambda line: line["withheld"]),
+            ("+key", lambda line: line["key"]),
+        )
         print(f"order      round {schedule.round:,}: {', '.join(names)}")
         print(f"then       {', '.join(following)}; unless another secret is revealed in this round")
         print(f"seed       {schedule.seed.hex()}")

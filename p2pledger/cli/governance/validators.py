@@ -15,7 +15,17 @@ import typer
 from p2pledger._moved import moved_names
 from p2pledger.cli.governance.node_keys import tell_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.output import (
+    command,
+    counted,
+    emit,
+    list_command,
+    print_rows,
+    say,
+    short_id,
+    table,
+    wants_csv,
+)
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
 
@@ -34,7 +44,7 @@ FileArgument = Annotated[Path, typer.Argument(help="The file of the proposal.")]
 
 
 @app.command()
-@command
+@list_command
 def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
     """Show the validators of this epoch, of those to come, and who was found to contradict itself.
 
@@ -72,13 +82,18 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
             },
         )
         return
-    for first, members in sets:
-        print(f"from epoch {first}, quorum {members.quorum} of {members.total_weight}")
-        rows = [
-            (seat.name, seat.weight, seat.key.hex(), "found guilty" if seat.key in culprits else "")
-            for seat in members.members
-        ]
-        print(table(("name", "weight", "key", ""), rows, right=("weight",)))
+    titles = ("+>from epoch", "name", ">weight", "key", "(note)")
+    rows = [
+        (first, seat.name, seat.weight, seat.key.hex(), "found guilty" if seat.key in culprits else "")
+        for first, members in sets
+        for seat in members.members
+    ]
+    if wants_csv():
+        print_rows(titles, rows)
+    else:
+        for first, members in sets:
+            print(f"from epoch {first}, quorum {members.quorum} of {members.total_weight}")
+            print_rows(titles, [row for row in rows if row[0] == first])
     if genesis.engine == "simplex":
         blocks = genesis.parameters.epoch_blocks
         say(f"height {height:,}, epoch {epoch:,}, which ends with height {(epoch + 1) * blocks:,}")
@@ -87,7 +102,7 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
 
 
 @app.command()
-@command
+@list_command
 def attendance(
     directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False
 ) -> None:
@@ -120,9 +135,8 @@ def attendance(
         validators = [{**asdict(line), "key": line.key.hex()} for line in lines]
         emit("p2pledger.validators.attendance/1", {**about, "validators": validators})
         return
-    titles = ("name", "proposed", "missed", "withheld", "excused", "key")
-    rows = [(line.name, line.proposed, line.missed, line.withheld, line.excused, line.key.hex()[:16]) for line in lines]
-    print(table(titles, rows, right=titles[1:5]))
+    rows = [(line.name, line.proposed, line.missed, line.withheld, line.excused, short_id(line.key)) for line in lines]
+    print_rows(("name", ">proposed", ">missed", ">withheld", ">excused", "key"), rows)
     say(f"as {asked} saw it since {time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime(min(since_ms // 1_000, 2**37)))}")
     if not checks_proposals:
         say(f"{asked} does not vote, so it excuses every turn without a block; ask a validator with --node")

@@ -7,7 +7,12 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.output import (
+    counted,
+    list_command,
+    print_list,
+    say,
+)
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import (
     AtOption,
@@ -26,7 +31,7 @@ if TYPE_CHECKING:
 __all__ = ["actions", "income"]
 
 
-@command
+@list_command
 def actions(
     asset: Annotated[str, typer.Argument(metavar="ASSET", help="Such as CND100000017@CSDC.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -56,25 +61,27 @@ def actions(
         return f"{money(line, line.amount)} for {amount_text(line.per, line.decimals)}{rate}"
 
     lines = answer.statement.lines
-    if lines:
-        print(
-            listing(
-                lines,
-                ("id", lambda line: line.action.hex()),
-                ("what", lambda line: line.kind),
-                ("pays", terms),
-                ("record day", lambda line: day_text(line.record_day)),
-                ("paid from", lambda line: time_text(line.pay_ms)),
-                (">due", lambda line: amount_text(line.due, line.money_decimals)),
-                (">paid", lambda line: amount_text(line.paid, line.money_decimals)),
-                ("", lambda line: line.status),
-                ("next", lambda line: line.next),
-            )
-        )
+    print_list(
+        lines,
+        ("id", lambda line: line.action.hex()),
+        ("what", lambda line: line.kind),
+        ("-pays", terms),
+        ("+>pays", lambda line: amount_text(line.amount, line.money_decimals)),
+        ("+money", lambda line: asset_text(line.money)),
+        ("+>per", lambda line: amount_text(line.per, line.decimals)),
+        ("+rate", lambda line: line.rate),
+        ("record date", lambda line: day_text(line.record_day)),
+        ("paid from", lambda line: time_text(line.pay_ms)),
+        (">due", lambda line: amount_text(line.due, line.money_decimals)),
+        (">paid", lambda line: amount_text(line.paid, line.money_decimals)),
+        ("(status)", lambda line: line.status),
+        ("next", lambda line: line.next),
+        is_quiet=True,
+    )
     say(f"{counted(len(lines), 'corporate action')} of {asset} at height {answer.height}")
 
 
-@command
+@list_command
 def income(
     who: WhoArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -102,16 +109,18 @@ def income(
         return f"{amount_text(line.units, line.decimals)} {asset_text(line.asset)}"
 
     lines = answer.statement.lines
-    if lines:
-        print(
-            listing(
-                lines,
-                ("account", lambda line: who_text(names, line.account)),
-                ("holds", units),
-                (">is due", lambda line: f"{amount_text(line.amount, line.money_decimals)} {asset_text(line.money)}"),
-                ("paid from", lambda line: time_text(line.pay_ms)),
-                ("", lambda line: "fixed" if line.is_fixed else "as of now"),
-                ("next", lambda line: line.next),
-            )
-        )
+    print_list(
+        lines,
+        ("account", lambda line: who_text(names, line.account)),
+        ("-holds", units),
+        ("+>holds", lambda line: amount_text(line.units, line.decimals)),
+        ("+asset", lambda line: asset_text(line.asset)),
+        ("+>due", lambda line: amount_text(line.amount, line.money_decimals)),
+        ("+money", lambda line: asset_text(line.money)),
+        ("->is due", lambda line: f"{amount_text(line.amount, line.money_decimals)} {asset_text(line.money)}"),
+        ("paid from", lambda line: time_text(line.pay_ms)),
+        ("(basis)", lambda line: "fixed" if line.is_fixed else "as of now"),
+        ("next", lambda line: line.next),
+        is_quiet=True,
+    )
     say(f"{counted(len(lines), 'payment')} for {who} at height {answer.height}")

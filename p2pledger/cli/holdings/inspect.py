@@ -7,7 +7,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.output import (
+    command,
+    counted,
+    emit,
+    list_command,
+    print_rows,
+    say,
+    table,
+)
 from p2pledger.cli.shared.views import AtOption, LookOption, asked_at, number_named, time_of, who_text
 
 if TYPE_CHECKING:
@@ -28,7 +36,7 @@ def block() -> None:
     """Look at blocks."""
 
 
-@command
+@list_command
 def holdings(
     member: Annotated[str, typer.Argument(help="A member's name, such as broker-1.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -88,7 +96,7 @@ def holdings(
         )
         for line in answer.lines
     ]
-    print(table(("asset", "free", "locked"), rows, right=("free", "locked")))
+    print_rows(("asset", ">free", ">locked"), rows)
     say(f"{member} at height {answer.height}")
     if native:
         say(f"native money: {native['free']:,} at height {native['height']}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, listing, say
+from p2pledger.cli.output import list_command, listing, print_list, say
 from p2pledger.cli.shared.views import AtOption, emit_statement, read_view
 
 __all__ = ["money_app"]
@@ -19,7 +19,7 @@ def money() -> None:
 
 
 @money_app.command("supply")
-@command
+@list_command
 def money_supply(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -38,21 +38,19 @@ def money_supply(
     if as_json:
         emit_statement("money.supply", answer)
         return
-    print(
-        listing(
-            answer.statement.lines,
-            ("asset", lambda line: asset_text(line.asset)),
-            ("kind", lambda line: line.kind),
-            ("of", lambda line: line.bank_name),
-            (">circulating", lambda line: amount_text(line.circulating, line.decimals)),
-            (">attested", lambda line: amount_text(line.attested, line.decimals) if line.as_of_ms else ""),
-            (">reserves", lambda line: amount_text(line.reserves, line.decimals) if line.kind == "bank" else ""),
-            (">waiting", lambda line: amount_text(line.waiting, line.decimals) if line.waiting else ""),
-            (
-                "",
-                lambda line: ", ".join(["quarantined"] * line.is_quarantined + ["does not count"] * (not line.counts)),
-            ),
-        )
+    print_list(
+        answer.statement.lines,
+        ("asset", lambda line: asset_text(line.asset)),
+        ("kind", lambda line: line.kind),
+        ("of", lambda line: line.bank_name),
+        (">circulating", lambda line: amount_text(line.circulating, line.decimals)),
+        (">attested", lambda line: amount_text(line.attested, line.decimals) if line.as_of_ms else ""),
+        (">reserves", lambda line: amount_text(line.reserves, line.decimals) if line.kind == "bank" else ""),
+        (">waiting", lambda line: amount_text(line.waiting, line.decimals) if line.waiting else ""),
+        (
+            "(note)",
+            lambda line: ", ".join(["quarantined"] * line.is_quarantined + ["does not count"] * (not line.counts)),
+        ),
     )
     print()
     print(

@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, emit, listing, say, table
+from p2pledger.cli.output import (
+    counted,
+    emit,
+    list_command,
+    print_list,
+    print_rows,
+    say,
+    short_id,
+    wants_csv,
+)
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.views import (
     AtOption,
@@ -28,7 +38,7 @@ if TYPE_CHECKING:
 __all__ = ["holders", "investor", "look_through", "positions"]
 
 
-@command
+@list_command
 def positions(
     who: WhoArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -57,7 +67,7 @@ def positions(
             reason = f"{bucket.what} {who_text(names, bucket.reference)}".strip()
             held = [each for each in line.held if (each.bucket, each.reference) == (bucket.bucket, bucket.reference)]
             for each in held:
-                reason += f"; {amount_text(each.amount, line.decimals)} under order {each.order.hex()[:8]}"
+                reason += f"; {amount_text(each.amount, line.decimals)} under order {short_id(each.order, 8)}"
             rows.append(
                 (
                     who_text(names, line.account),
@@ -70,17 +80,17 @@ def positions(
         holding = who_text(names, line.account), asset_text(line.asset)
         for each in line.held:
             if each.bucket != "free" and not each.reference:
-                reason = f"{amount_text(each.amount, line.decimals)} of the above under order {each.order.hex()[:8]}"
+                reason = f"{amount_text(each.amount, line.decimals)} of the above under order {short_id(each.order, 8)}"
                 rows.append((*holding, each.bucket, "", reason))
-    print(table(("account", "asset", "bucket", "amount", "for"), rows, right=("amount",)))
+    print_rows(("account", "asset", "bucket", ">amount", "for"), rows)
     say(f"{who} at height {answer.height}")
 
 
-@command
+@list_command
 def holders(
     asset: Annotated[str, typer.Argument(metavar="ASSET", help="Such as CND100000017@CSDC.")],
     after: Annotated[str, typer.Option("--after", metavar="ACCOUNT", help="Go on behind this one.")] = "",
-    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="At most so many.")] = 100,
+    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")] = 100,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -113,12 +123,17 @@ def holders(
                 behind = account_named_by(await known_names(client, remote), after)
             async with asked_at(client, at, named) as asked:
                 answer = await asked.holders(named, after=behind, limit=limit)
+                page, found = answer.lines, list(answer.lines)
+                while wants_csv() and len(page) == limit:
+                    page = (await asked.holders(named, after=page[-1].account, limit=limit)).lines
+                    found += page
+                answer = replace(answer, lines=tuple(found))
                 names = {line.account: (await asked.party(line.account)).name for line in answer.lines}
                 return answer, decimals, names, time_of(asked)
 
     answer, decimals, names, time = trio.run(ask)
     height, lines = answer.height, answer.lines
-    more = lines[-1].account.hex() if len(lines) == limit else ""
+    more = lines[-1].account.hex() if len(lines) == limit and not wants_csv() else ""
     if as_json:
         told = [
             {
@@ -132,20 +147,19 @@ def holders(
         values = {"asset": asset, "decimals": decimals, "height": height, **time}
         emit("p2pledger.holders/1", {**values, "holders": told, "next": more})
         return
-    print(
-        listing(
-            lines,
-            ("holder", lambda line: names[line.account] or line.account.hex()),
-            (">free", lambda line: amount_text(line.free, decimals)),
-            (">locked", lambda line: amount_text(line.locked, decimals)),
-        )
+    print_list(
+        lines,
+        ("holder", lambda line: names[line.account] or line.account.hex()),
+        ("+account", lambda line: line.account.hex()),
+        (">free", lambda line: amount_text(line.free, decimals)),
+        (">locked", lambda line: amount_text(line.locked, decimals)),
     )
     say(f"{counted(len(lines), 'holder')} of {asset} at height {height}")
     if more:
         say(f"more: --after {more}")
 
 
-@command
+@list_command
 def investor(
     who: WhoArgument,
     reader: ReaderOption,
@@ -171,21 +185,19 @@ def investor(
     if as_json:
         emit_statement("investor", answer)
         return
-    print(
-        listing(
-            answer.statement.lines,
-            ("instrument", lambda line: line.instrument.rstrip(b"\0").decode()),
-            ("register", lambda line: line.register.rstrip(b"\0").decode()),
-            (">free", lambda line: amount_text(line.free, line.decimals)),
-            (">encumbered", lambda line: amount_text(line.encumbered, line.decimals)),
-            (">in omnibus accounts", lambda line: amount_text(line.held_for_him, line.decimals)),
-            ("", lambda line: "mirror" if line.is_mirror else ""),
-        )
+    print_list(
+        answer.statement.lines,
+        ("instrument", lambda line: line.instrument.rstrip(b"\0").decode()),
+        ("register", lambda line: line.register.rstrip(b"\0").decode()),
+        (">free", lambda line: amount_text(line.free, line.decimals)),
+        (">encumbered", lambda line: amount_text(line.encumbered, line.decimals)),
+        (">in omnibus accounts", lambda line: amount_text(line.held_for_him, line.decimals)),
+        ("(note)", lambda line: "mirror" if line.is_mirror else ""),
     )
     say(f"{who} at height {answer.height}, seen as {answer.statement.seen_as}")
 
 
-@command
+@list_command
 def look_through(
     who: WhoArgument,
     asset: Annotated[str, typer.Argument(metavar="ASSET", help="Such as CNE100000007@CSDC.")],
@@ -218,11 +230,9 @@ def look_through(
         emit_statement("look_through", answer)
         return
     decimals = answer.statement.decimals
-    print(
-        listing(
-            answer.statement.lines,
-            ("beneficiary", lambda line: line.name or line.party.hex()),
-            (">amount", lambda line: amount_text(line.amount, decimals)),
-        )
+    print_list(
+        answer.statement.lines,
+        ("beneficiary", lambda line: line.name or line.party.hex()),
+        (">amount", lambda line: amount_text(line.amount, decimals)),
     )
     say(f"of {amount_text(answer.statement.total, decimals)}, seen as {answer.statement.seen_as}")

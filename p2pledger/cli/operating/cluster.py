@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import command, emit, say, table
+from p2pledger.cli.output import command, emit, list_command, print_rows, say, wants_csv
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
@@ -360,7 +360,7 @@ def _show(
         *(("health",) if health else ()),
     )
     cells = [[_word(row[title]) for title in titles] for row in rows]
-    print(table(titles, cells, right=titles[3:9]))
+    print_rows([">" * (3 <= at < 9) + title for at, title in enumerate(titles)], cells)
     who = f"run by process {state.supervisor.pid}" if running else "nobody runs it"
     say(f"network {state.network}, {genesis.profile}, engine {genesis.engine}, in {directory}, {who}")
     if explorer:
@@ -390,7 +390,9 @@ def _ending_of(node: NodeState) -> str:
 
 
 def _word(value: object) -> object:
-    return "-" if value is None else value if not isinstance(value, bool) else "yes" if value else "NO"
+    if value is None:
+        return "" if wants_csv() else "-"
+    return value if not isinstance(value, bool) else "yes" if value else "NO"
 
 
 def _warn(state: ClusterState, genesis: Genesis, health: dict[str, tuple[str, str]]) -> None:
@@ -424,7 +426,7 @@ def _warn(state: ClusterState, genesis: Genesis, health: dict[str, tuple[str, st
 
 
 @app.command()
-@command
+@list_command
 def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
     """Show the nodes: state, whether they vote, process, port, height, use of the machine, health."""
     import trio

@@ -6,7 +6,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.output import (
+    counted,
+    list_command,
+    print_list,
+    say,
+)
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
 
@@ -16,7 +21,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.faults import ParkedTasks
 
 
-@command
+@list_command
 def parked(
     who: WhoArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -45,16 +50,15 @@ def parked(
         emit_statement("parked", answer)
         return
     lines = answer.statement.lines
+    print_list(
+        lines,
+        ("kind", lambda line: line.kind),
+        ("due", lambda line: time_text(line.due_ms)),
+        (">height", lambda line: str(line.parked_height)),
+        ("parties", lambda line: ", ".join(who_text(names, each) for each in line.parties)),
+        ("task", lambda line: line.task.hex()),
+        is_quiet=True,
+    )
     if lines:
-        print(
-            listing(
-                lines,
-                ("kind", lambda line: line.kind),
-                ("due", lambda line: time_text(line.due_ms)),
-                (">height", lambda line: str(line.parked_height)),
-                ("parties", lambda line: ", ".join(who_text(names, each) for each in line.parties)),
-                ("task", lambda line: line.task.hex()),
-            )
-        )
         say("'p2pledger party retry-task --by WHO --task TASK' runs one again; the nodes log 'fault_contained'")
     say(f"{counted(len(lines), 'parked task')} for {who} at height {answer.height}")

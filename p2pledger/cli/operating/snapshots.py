@@ -9,12 +9,12 @@ import typer
 
 from p2pledger.cli.operating.cluster import ask
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import command, emit, say, table
+from p2pledger.cli.output import command, emit, list_command, print_rows, say, wants_csv
 
 __all__ = ["restore", "snapshot"]
 
 
-@command
+@list_command
 def snapshot(
     name: Annotated[str, typer.Argument(help="What to call it: letters, digits, spaces and any of _ . + -")] = "",
     listed: Annotated[bool, typer.Option("--list", help="Only show the snapshots that there are.")] = False,
@@ -89,14 +89,13 @@ def _show(directory: Path, as_json: bool) -> None:
         return
     if not found:
         say("There is no snapshot")
-        return
     rows = [
         (
             one.name,
             one.height,
-            datetime.fromtimestamp(one.time_ms / 1_000, UTC).isoformat(" ", "seconds"),
+            datetime.fromtimestamp(one.time_ms / 1_000, UTC).isoformat("T" if wants_csv() else " ", "seconds"),
             f"{one.size_bytes / 2**20:.1f}",
         )
         for one in found
     ]
-    print(table(("name", "height", "taken", "MiB"), rows, right=("height", "MiB")))
+    print_rows(("name", ">height", "taken", ">MiB"), rows, is_quiet=True)

@@ -8,7 +8,14 @@ from typing import Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.output import (
+    command,
+    counted,
+    emit,
+    list_command,
+    print_rows,
+    say,
+)
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = ["app"]
@@ -19,7 +26,7 @@ _MIB = 1_048_576
 
 
 @app.command()
-@command
+@list_command
 def show(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
     """Show which heights the nodes of a directory keep, and the disk space that they take. They may be running."""
     from p2pledger.server.disk_usage import usage_of
@@ -40,7 +47,7 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = F
         )
         for each in found
     ]
-    print(table(("node", "kind", "blocks", "snapshots", "MiB"), rows, right=("MiB",)))
+    print_rows(("node", "kind", "blocks", "snapshots", ">MiB"), rows)
 
 
 @app.command()

@@ -12,7 +12,17 @@ import typer
 
 from p2pledger.cli.holdings.data import cell_text
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
+from p2pledger.cli.output import (
+    ExitCode,
+    command,
+    counted,
+    emit,
+    list_command,
+    print_rows,
+    say,
+    table,
+    wants_csv,
+)
 from p2pledger.cli.shared.index_options import IndexOption, MemoryOption, SecondsOption, emit_many, selected
 from p2pledger.cli.shared.views import LookOption
 from p2pledger.primitives.errors import InvalidInput
@@ -41,7 +51,7 @@ def _opened(path: Path | None, directory: Path, network_id: bytes | None = None)
     return closing(ExceptionsList(path or directory / EXCEPTIONS_FILE, network_id))
 
 
-@command
+@list_command
 def rules(names: RulesArgument = None, files: FilesOption = None, as_json: JsonOption = False) -> None:
     """List the audit rules, or print the SQL of some.
 
@@ -53,10 +63,10 @@ def rules(names: RulesArgument = None, files: FilesOption = None, as_json: JsonO
     found = load_rules(files or (), names or ())
     if as_json:
         emit("p2pledger.audit.rules/1", {"rules": [{**asdict(rule), "file": str(rule.file)} for rule in found]})
-    elif names:
+    elif names and not wants_csv():
         print("\n\n".join(f"-- {rule.name}: {' '.join(rule.description.split())}\n{rule.sql}" for rule in found))
     else:
-        print(table(("rule", "finds"), [(rule.name, rule.description) for rule in found]))
+        print_rows(("rule", "finds", "+sql"), [(rule.name, rule.description, rule.sql) for rule in found])
 
 
 @command
@@ -119,7 +129,7 @@ def _require_rule(found: ExceptionsList, rule: str) -> None:
         raise InvalidInput(f"no rule {rule!r} was run", hint=suggestion(rule, known), code="unknown_rule")
 
 
-@command
+@list_command
 def exceptions(
     rule: Annotated[str, typer.Option("--rule", help="Only those of this rule.")] = "",
     everything: Annotated[bool, typer.Option("--all", help="Also those that are acknowledged or cleared.")] = False,
@@ -134,15 +144,21 @@ def exceptions(
     """
     from p2pledger.data.source import pages
 
+    def notes(each: Finding) -> str:
+        return "; ".join(f"{said.by}, {said.time}: {said.note}" for said in each.acknowledgements)
+
     def line(each: Finding) -> list[str]:
-        notes = "; ".join(f"{said.by}, {said.time}: {said.note}" for said in each.acknowledgements)
-        return [each.id[:_DIGITS], each.status, *map(cell_text, each.row.values()), notes]
+        return [each.id[:_DIGITS], each.status, *map(cell_text, each.row.values()), notes(each)]
 
     with _opened(path, directory) as found:
         _require_rule(found, rule)
         listed, count = found.findings(rule, only_open=not everything), 0
         if as_json:
             emit_many("p2pledger.audit.exceptions/1", {}, "exceptions", map(asdict, listed))
+            return
+        if wants_csv():  # Each rule has columns of its own, so they share one cell.
+            rows = ((each.id, each.rule, each.status, cell_text(each.row), notes(each)) for each in listed)
+            print_rows(("exception", "rule", "status", "finding", "acknowledged"), rows)
             return
         for (name, columns), alike in groupby(listed, lambda each: (each.rule, tuple(each.row))):
             for page in pages(alike):

@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, emit, listing
+from p2pledger.cli.output import (
+    Column,
+    command,
+    emit,
+    list_command,
+    listing,
+    print_list,
+)
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, plain_of, read_view, state_of, time_text, who_text
 
@@ -44,7 +51,7 @@ def orders_table(as_json: JsonOption = False) -> None:
 
 
 @orders_app.command("list")
-@command
+@list_command
 def orders_list(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -76,11 +83,15 @@ def orders_list(
         told = [{**plain_of(each.line), **{name: plain_of(getattr(each, name)) for name in beside}} for each in records]
         emit("p2pledger.orders.list/1", {**state_of(answer), "lines": told})
         return
-    print(order_table(names, records))
+    print_list(sorted(records, key=lambda each: each.entered_ms), *_columns(names, records))
 
 
 def order_table(names: Names, records: Sequence[OrderRecord]) -> str:
-    """Orders by age: over whom and what each is, and what has become of it."""
+    """Return a table of orders, the oldest first."""
+    return listing(sorted(records, key=lambda each: each.entered_ms), *_columns(names, records))
+
+
+def _columns(names: Names, records: Sequence[OrderRecord]) -> tuple[Column[OrderRecord], ...]:
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
@@ -107,14 +118,14 @@ def order_table(names: Names, records: Sequence[OrderRecord]) -> str:
         lifting = orders.get(each.lifted_by)
         return each.line.status if lifting is None else f"{each.line.status} by {lifting.rule}"
 
-    return listing(
-        sorted(records, key=lambda each: each.entered_ms),
+    return (
         ("order", lambda each: each.line.rule),
         ("made", lambda each: time_text(each.entered_ms)),
         ("power", lambda each: each.line.power.replace("_", " ")),
         ("over", over),
         ("asset", lambda each: asset(each.line)),
-        ("how much", lambda each: amount(each.line)),
+        ("-how much", lambda each: amount(each.line)),
+        ("+>quantity", lambda each: amount(each.line)),
         ("by", lambda each: f"{who_text(names, each.line.authority)}, {who_text(names, each.line.approver)}"),
         ("until", lambda each: time_text(each.line.expires_ms)),
         ("status", status),

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, say
+from p2pledger.cli.output import list_command, print_list, say, wants_csv
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, read_view, reference_of
-from p2pledger.cli.trading.instructions import instruction_table
+from p2pledger.cli.trading.instructions import instruction_columns, instruction_pages
 
 if TYPE_CHECKING:
     from p2pledger.api.queries import Questions, Viewed
@@ -28,11 +28,11 @@ def venue_callback() -> None:
 
 
 @venue_app.command("report")
-@command
+@list_command
 def venue_report(
     venue: Annotated[str, typer.Argument(help="The venue's name.")],
     after: Annotated[str, typer.Option("--after", metavar="ID", help="Go on behind this one.")] = "",
-    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="At most so many lines.")] = 100,
+    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")] = 100,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -52,7 +52,7 @@ def venue_report(
     async def ask(client: Questions, names: Names) -> Viewed[VenueReport]:
         account = account_named_by(names, venue)
         if not as_json:
-            lines.extend((await client.instruction_list(by=account, after=behind, limit=limit)).statement.lines)
+            lines.extend((await instruction_pages(client, b"", account, "", behind, limit)).statement.lines)
         return await client.venue_report(account, after=behind, limit=limit)
 
     answer, names = read_view(directory, node, ask, reader, at=at, lists="instructions")
@@ -62,8 +62,8 @@ def venue_report(
     if as_json:
         emit_statement("venue.report", answer, next=cursor)
         return
-    print(instruction_table(names, lines))
-    if cursor:
+    print_list(lines, *instruction_columns(names))
+    if cursor and not wants_csv():
         say(f"more: --after {cursor}")
     counts = (("settled", found.settled), ("failing", found.failing), ("pending", found.pending))
     say(", ".join(f"{count:,} {what}" for what, count in (*counts, ("cancelled", found.cancelled))))

@@ -8,7 +8,16 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.output import (
+    command,
+    counted,
+    emit,
+    list_command,
+    print_rows,
+    say,
+    short_id,
+    table,
+)
 from p2pledger.cli.shared.views import AtOption, emit_statement, plain_of, read_view
 
 if TYPE_CHECKING:
@@ -27,7 +36,7 @@ def fork() -> None:
 
 
 @app.command()
-@command
+@list_command
 def show(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -86,20 +95,17 @@ def show(
     print(f"because    {head.reason or 'no other chain was seen'}")
     if forks:
         print()
-        titles = ("height", "left", "old head", "new head", "common", "trades", "because")
-        rows = [
-            (
-                line.height,
-                line.depth,
-                line.old.hex()[:12],
-                line.new.hex()[:12],
-                line.ancestor.hex()[:12],
-                len(line.reverted),
-                line.reason,
-            )
-            for line in forks
-        ]
-        print(table(titles, rows, right=("height", "left", "trades")))
+    rows = [
+        (
+            line.height,
+            line.depth,
+            *(short_id(each, 12) for each in (line.old, line.new, line.ancestor)),
+            len(line.reverted),
+            line.reason,
+        )
+        for line in forks
+    ]
+    print_rows((">height", ">left", "old head", "new head", "common", ">trades", "because"), rows, is_quiet=True)
     if touched:
         for line in forks:
             for identifier in line.reverted:
@@ -108,7 +114,7 @@ def show(
 
 
 @app.command()
-@command
+@list_command
 def evidence(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -134,10 +140,8 @@ def evidence(
     if as_json:
         emit_statement("fork.evidence", answer, found)
         return
-    if found.lines:
-        titles = ("validator", "signed two", "epoch", "view", "reported at", "key")
-        rows = [(one.name, one.kind, one.epoch, one.view, one.reported_height, one.key.hex()) for one in found.lines]
-        print(table(titles, rows, right=titles[2:5]))
+    rows = [(one.name, one.kind, one.epoch, one.view, one.reported_height, one.key.hex()) for one in found.lines]
+    print_rows(("validator", "signed two", ">epoch", ">view", ">reported at", "key"), rows, is_quiet=True)
     say(f"{counted(len(found.lines), 'report')} of double signing at height {answer.height}")
 
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import io
 import json
-import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
@@ -17,9 +15,10 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2pledger.cli.marks import stale_field
-from p2pledger.cli.output import say, table
+from p2pledger.cli.options import CsvOption
+from p2pledger.cli.output import one_format, print_csv, say, table
 from p2pledger.cli.shared.local_node import check_current, ends_earlier
-from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
 
@@ -33,9 +32,7 @@ FromOption = Annotated[str, typer.Option("--from", metavar="HEIGHT|TIME", help="
 ToOption = Annotated[
     str, typer.Option("--to", "--at", metavar="HEIGHT|TIME", help="The last height, time or day; else the newest.")
 ]
-CsvOption = Annotated[bool, typer.Option("--csv", help="For a spreadsheet, on stdout.")]
 
-_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
 _PAGE: Final = 1_000
 """Lines of a table below one heading: so many are in memory at once."""
 _PATIENCE_S: Final = 10.0
@@ -85,13 +82,6 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
         whose = "" if read.scope.reads_all else f"; only what {member} may read"
         say(f"{since}up to height {height}, {time_text(read.place.time_ms)}{whose}")
         yield Source(past, read, after)
-
-
-def one_format(as_json: bool, as_csv: bool) -> str:
-    """json, csv or table."""
-    if as_json and as_csv:
-        raise InvalidInput("--json and --csv exclude each other", hint="Give one of them", code="usage")
-    return "json" if as_json else "csv" if as_csv else "table"
 
 
 def plain(value: Any, name: str = "") -> Any:
@@ -144,20 +134,3 @@ def _cell(value: Any, name: str, *, is_short: bool) -> str | Decimal:
     if isinstance(value, int | float):
         return Decimal(str(value))
     return ", ".join(map(str, value)) if isinstance(value, list) else value or ""
-
-
-def print_csv(titles: Sequence[str], rows: Iterable[Sequence[str | Decimal]]) -> None:
-    """UTF-8 with a byte order mark, whatever the terminal has. Texts stay texts in a spreadsheet."""
-    from p2pledger.data.formats import text_cell
-
-    def cell(value: str | Decimal) -> str:
-        if isinstance(value, Decimal):
-            return f"{value:f}"
-        return value if not value or _DATE.fullmatch(value) else text_cell(value)
-
-    if isinstance(sys.stdout, io.TextIOWrapper):
-        sys.stdout.reconfigure(encoding="utf-8")
-    sys.stdout.write(f"\ufeff{','.join(titles)}\r\n")
-    for row in rows:
-        sys.stdout.write(",".join(map(cell, row)) + "\r\n")
-    sys.stdout.flush()

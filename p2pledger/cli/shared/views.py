@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from p2pledger._moved import moved_names
-from p2pledger.cli.output import counted, emit, say
+from p2pledger.cli.output import counted, emit, say, short_id, wants_csv
 from p2pledger.cli.shared.names import known_names
 
 if TYPE_CHECKING:
@@ -189,14 +189,18 @@ def reference_of(field: str, text: str) -> bytes:
 
 
 def who_text(names: Names, account: bytes) -> str:
-    return "" if not account else names.name_of(account) or account.hex()[:16]
+    return "" if not account else names.name_of(account) or short_id(account)
 
 
 def time_text(time_ms: int) -> str:
     from datetime import UTC, datetime
 
+    from p2pledger.primitives.text import dates
+
     if not time_ms:
         return ""
+    if wants_csv():
+        return dates.time_text(time_ms)
     try:
         return datetime.fromtimestamp(time_ms / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S") + " UTC"
     except (OverflowError, ValueError, OSError):

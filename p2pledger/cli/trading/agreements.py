@@ -10,7 +10,16 @@ import typer
 
 from p2pledger.api.references import identifier_named
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, listing, say, table
+from p2pledger.cli.output import (
+    Column,
+    command,
+    counted,
+    list_command,
+    listing,
+    print_list,
+    print_rows,
+    say,
+)
 from p2pledger.cli.shared.draft_output import DraftOption
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
@@ -34,7 +43,6 @@ from p2pledger.cli.trading.contract_files import (
 from p2pledger.cli.trading.market import send_operation
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
     from pathlib import Path
 
     from p2pledger.api.queries import Questions, Viewed
@@ -150,7 +158,7 @@ def _terms_in(file: Path) -> Terms:
     return terms
 
 
-@command
+@list_command
 def listed(
     who: WhoArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -170,8 +178,7 @@ def listed(
         emit_statement("contracts", answer)
         return
 
-    if lines:
-        print(_listed(lines, names))
+    print_list(lines, *_columns(names), is_quiet=True)
     say(f"{counted(len(lines), 'contract')} of {who} at height {answer.height}")
 
 
@@ -215,10 +222,10 @@ def status(
         print_flows(f"What {by} gets from {other}", terms, events)
     except InvalidInput as error:
         say(f"what is still to be paid is not known: {error}")
-    print(_listed([line], names))
+    print(listing([line], *_columns(names)))
 
 
-@command
+@list_command
 def portfolio(
     who: WhoArgument,
     assume: AssumeOption = None,
@@ -267,14 +274,13 @@ def portfolio(
         months = [dict(zip(("month", "asset", "gets", "pays", "net"), row, strict=True)) for row in rows]
         emit_statement("portfolio", answer, Contracts(accounts, tuple(found)), months=months, unknown=unknown)
         return
-    if rows:
-        print(table(("month", "", "gets", "pays", "net"), rows, right=("gets", "pays", "net")))
+    print_rows(("month", "(asset)", ">gets", ">pays", ">net"), rows, is_quiet=True)
     for identifier, why in unknown.items():
         say(f"left out: {identifier}: {why}")
     say(f"{counted(len(found), 'contract')} of {who} at height {answer.height}")
 
 
-def _listed(lines: Sequence[ContractLine], names: Names) -> str:
+def _columns(names: Names) -> tuple[Column[ContractLine], ...]:
     from p2pledger.contracts.terms import Terms
     from p2pledger.contracts.words import CHOICES
     from p2pledger.primitives.names import asset_text
@@ -286,8 +292,7 @@ def _listed(lines: Sequence[ContractLine], names: Names) -> str:
             for each in line.pledged
         )
 
-    return listing(
-        lines,
+    return (
         ("id", lambda line: line.contract.hex()),
         ("what", lambda line: CHOICES["contractType", Terms.decode(line.terms).contractType].english),
         ("between", lambda line: f"{who_text(names, line.by)} and {who_text(names, line.other)}"),

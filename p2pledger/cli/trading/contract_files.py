@@ -8,11 +8,21 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
+from p2pledger.cli.output import (
+    ExitCode,
+    command,
+    counted,
+    emit,
+    list_command,
+    print_rows,
+    say,
+    table,
+    wants_csv,
+)
 from p2pledger.cli.shared.views import LookOption, read_view
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
     from p2pledger.api.queries import Questions
     from p2pledger.contracts.checks import Fault
@@ -64,7 +74,7 @@ def example(
 
 
 @app.command()
-@command
+@list_command
 def terms(word: Annotated[str, typer.Argument(help="Only terms with this word in them.")] = "") -> None:
     """List the terms that contracts may have, and what each means.
 
@@ -91,13 +101,12 @@ def terms(word: Annotated[str, typer.Argument(help="Only terms with this word in
         for name, said in TERMS.items()
         if word.lower() in f"{name} {said.english} {said.chinese}".lower()
     ]
-    if rows:
-        print(table(("term", "meaning", "含义", "written as"), rows))
+    print_rows(("term", "meaning", "含义", "written as"), rows, is_quiet=True)
     say(counted(len(rows), "term"))
 
 
 @app.command()
-@command
+@list_command
 def flows(
     file: FileArgument,
     until: UntilOption = "",
@@ -124,15 +133,21 @@ def flows(
     latest, assumed, found = _moment(until), values_of(assume), {}
     days_of = _business_days(_calendars(directory, node, reader))
 
+    listed: list[tuple[str, Event]] = []
+
     def project(filed: Filed) -> None:
         observed = filed.observed.assuming(assumed)
         events = contract_of(filed.terms, observed, latest or filed.until, days_of(filed.terms)).project()
         is_right = filed.terms.contractType in ("OPTNS", "FUTUR", "CEG", "CEC")
         found[filed.name] = [_plain(event, is_right) for event in events]
-        if not as_json:
+        if wants_csv():
+            listed.extend((filed.name, event) for event in events)
+        elif not as_json:
             print_flows(filed.name, filed.terms, events)
 
     failed = _for_each(file, project)
+    if wants_csv():
+        _print_events(listed)
     if as_json:
         print(json.dumps(found, ensure_ascii=False))
     if failed:
@@ -140,7 +155,7 @@ def flows(
 
 
 @app.command()
-@command
+@list_command
 def lint(
     file: FileArgument,
     as_json: JsonOption = False,
@@ -183,8 +198,7 @@ def lint(
             for name, faults in found.items()
             for each in faults
         ]
-        if rows:
-            print(table(("contract", "", "what", "next"), rows))
+        print_rows(("contract", "(severity)", "what", "next"), rows, is_quiet=True)
     bad = sum(any(each.is_fatal for each in faults) for faults in found.values())
     say(
         f"{bad} of {counted(len(found), 'contract')} cannot run"
@@ -477,6 +491,17 @@ def _plain(event: Event, is_right: bool) -> dict[str, Any]:
     if event.exercised:
         told["exerciseDate"] = moment_text(event.exercised)
     return told | {"exerciseAmount": number(event.exercise_amount)}
+
+
+def _print_events(events: Sequence[tuple[str, Event]]) -> None:
+    from p2pledger.contracts.moments import moment_text
+    from p2pledger.contracts.sheets import amount_text
+
+    rows = [
+        (name, moment_text(each.time), each.type, amount_text(each.payoff), each.currency, amount_text(each.notional))
+        for name, each in events
+    ]
+    print_rows(("contract", "time", "event", ">amount", "asset", ">notional"), rows)
 
 
 def print_flows(name: str, terms: Terms, events: Iterable[Event]) -> None:

@@ -8,7 +8,14 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, emit, listing, say
+from p2pledger.cli.output import (
+    command,
+    counted,
+    emit,
+    list_command,
+    print_list,
+    say,
+)
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
 
@@ -35,7 +42,7 @@ _ADVICE: Final = {
 
 
 @app.command()
-@command
+@list_command
 def show(
     who: Annotated[str, typer.Argument(metavar="[WHO]", help="A party or an account; everybody if not given.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -72,18 +79,16 @@ def show(
         return f">{name}", lambda line: amount_text(getattr(line, name), line.decimals)
 
     lines = answer.statement.lines
-    if lines:
-        print(
-            listing(
-                lines,
-                ("kind", lambda line: line.kind),
-                ("account", lambda line: who_text(names, line.account)),
-                ("with", lambda line: who_text(names, line.grantor)),
-                ("asset", lambda line: asset_text(line.asset)),
-                *map(figure, ("limit", "used", "available", "reserved", "peak", "freed")),
-                ("ends", lambda line: time_text(line.ends_ms) if line.is_active else "ended"),
-            )
-        )
+    print_list(
+        lines,
+        ("kind", lambda line: line.kind),
+        ("account", lambda line: who_text(names, line.account)),
+        ("with", lambda line: who_text(names, line.grantor)),
+        ("asset", lambda line: asset_text(line.asset)),
+        *map(figure, ("limit", "used", "available", "reserved", "peak", "freed")),
+        ("ends", lambda line: time_text(line.ends_ms) if line.is_active else "ended"),
+        is_quiet=True,
+    )
     say(f"{counted(len(lines), 'limit')} at height {answer.height}")
 
 

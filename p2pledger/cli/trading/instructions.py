@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import count
 from typing import TYPE_CHECKING, Annotated
 
@@ -10,7 +11,21 @@ import typer
 
 from p2pledger.api.references import instruction_named
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, emit, lacks_text, listing, missing_text, say, say_refusal, table
+from p2pledger.cli.output import (
+    Column,
+    command,
+    emit,
+    lacks_text,
+    list_command,
+    listing,
+    missing_text,
+    print_list,
+    print_rows,
+    say,
+    say_refusal,
+    short_id,
+    wants_csv,
+)
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import (
     AtOption,
@@ -51,9 +66,12 @@ ByOption = Annotated[str, typer.Option("--by", metavar="WHO", help="Only what th
 
 def instruction_table(names: Names, lines: Sequence[ReasonLine]) -> str:
     """Instructions: where each stands, and why."""
-    return listing(
-        lines,
-        ("instruction", lambda each: each.line.id.hex()[:16]),
+    return listing(lines, *instruction_columns(names))
+
+
+def instruction_columns(names: Names) -> tuple[Column[ReasonLine], ...]:
+    return (
+        ("instruction", lambda each: short_id(each.line.id)),
         ("by", lambda each: who_text(names, each.line.by)),
         ("counterparty", lambda each: who_text(names, each.line.counterparty)),
         ("reference", lambda each: each.line.reference),
@@ -61,6 +79,18 @@ def instruction_table(names: Names, lines: Sequence[ReasonLine]) -> str:
         ("status", lambda each: status_text(each.line)),
         ("why", lambda each: reason_text(each.line.code, each.why)),
     )
+
+
+async def instruction_pages(
+    client: Questions, party: bytes, by: bytes, reference: str, after: bytes, limit: int
+) -> Viewed[ReasonList]:
+    """Return a page of instructions, or all pages for CSV."""
+    lines: list[ReasonLine] = []
+    while True:
+        page = await client.instruction_list(party, by=by, reference=reference, after=after, limit=limit)
+        lines += page.statement.lines
+        if not (after := page.statement.next) or not wants_csv():
+            return replace(page, statement=replace(page.statement, lines=tuple(lines)))
 
 
 def status_text(line: InstructionLine) -> str:
@@ -199,11 +229,11 @@ def instruction_simulate(
 
 
 @instruction_app.command("list")
-@command
+@list_command
 def instruction_list(
     who: Annotated[str, typer.Option("--party", metavar="WHO", help="Only those in which it takes part.")] = "",
     after: Annotated[str, typer.Option("--after", metavar="ID", help="Go on behind this one.")] = "",
-    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="At most so many.")] = 100,
+    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")] = 100,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -221,7 +251,7 @@ def instruction_list(
 
     async def ask(client: Questions, names: Names) -> Viewed[ReasonList]:
         party, maker = (account_named_by(names, each) if each else b"" for each in (who, by))
-        return await client.instruction_list(party, by=maker, reference=reference, after=behind, limit=limit)
+        return await instruction_pages(client, party, maker, reference, behind, limit)
 
     answer, names = read_view(directory, node, ask, reader, at=at, lists="instructions")
     found = answer.statement
@@ -229,13 +259,13 @@ def instruction_list(
         lines = [{**plain_of(each.line), "why": each.why} for each in found.lines]
         emit_statement("instruction.list", answer, lines=lines)
         return
-    print(instruction_table(names, found.lines))
+    print_list(found.lines, *instruction_columns(names))
     if found.next:
         say(f"more: --after {found.next.hex()}")
 
 
 @instruction_app.command("codes")
-@command
+@list_command
 def instruction_codes(as_json: JsonOption = False) -> None:
     """Print the ISO 20022 reason codes that instructions have, and what each means to who reads it.
 
@@ -247,4 +277,4 @@ def instruction_codes(as_json: JsonOption = False) -> None:
     if as_json:
         emit("p2pledger.instruction.codes/1", {"codes": dict(MEANINGS)})
     else:
-        print(table(("code", "meaning"), MEANINGS.items()))
+        print_rows(("code", "meaning"), MEANINGS.items())

@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.output import (
+    counted,
+    list_command,
+    listing,
+    print_list,
+    say,
+    short_id,
+)
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
 
@@ -29,7 +36,7 @@ _MODES = {"gross": "gross", "cash": "securities at once and cash net", "both": "
 
 
 @app.command()
-@command
+@list_command
 def show(
     market: MarketArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -38,7 +45,7 @@ def show(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show the terms, members and cycles of a market.
+    """Show the terms, members and cycles of a market. --csv lists the members.
 
     \b
     Example: p2pledger netting show XNET
@@ -64,15 +71,16 @@ def show(
         if text:
             print(f"{title:<11}{text}")
     if told.members:
-        members = listing(
-            told.members,
-            ("member", lambda line: who_text(names, line.account)),
-            (">cap", lambda line: amount_text(line.cap, told.decimals)),
-            (">cover", lambda line: amount_text(line.cover, told.decimals)),
-            (">owes", lambda line: amount_text(line.owes, told.decimals)),
-            ("", lambda line: "in default" if line.is_in_default else ""),
-        )
-        print(f"\n{members}")
+        print()
+    print_list(
+        told.members,
+        ("member", lambda line: who_text(names, line.account)),
+        (">cap", lambda line: amount_text(line.cap, told.decimals)),
+        (">cover", lambda line: amount_text(line.cover, told.decimals)),
+        (">owes", lambda line: amount_text(line.owes, told.decimals)),
+        ("(status)", lambda line: "in default" if line.is_in_default else ""),
+        is_quiet=True,
+    )
     if told.cycles:
         cycles = listing(
             told.cycles,
@@ -91,7 +99,7 @@ def show(
 
 
 @app.command()
-@command
+@list_command
 def nets(
     market: MarketArgument,
     cycle: CycleOption = 0,
@@ -120,23 +128,22 @@ def nets(
     if as_json:
         emit_statement("cycle_nets", answer)
         return
-    if lines := answer.statement.lines:
-        print(
-            listing(
-                lines,
-                ("asset", lambda line: asset_text(line.asset)),
-                ("account", lambda line: who_text(names, line.account)),
-                (">gives", lambda line: amount_text(line.gives, line.decimals)),
-                (">takes", lambda line: amount_text(line.takes, line.decimals)),
-                (">net", lambda line: "-" * (line.net < 0) + amount_text(abs(line.net), line.decimals)),
-                ("", lambda line: f"{amount_text(line.covered, line.decimals)} fell on cover" if line.covered else ""),
-            )
-        )
+    print_list(
+        answer.statement.lines,
+        ("asset", lambda line: asset_text(line.asset)),
+        ("account", lambda line: who_text(names, line.account)),
+        (">gives", lambda line: amount_text(line.gives, line.decimals)),
+        (">takes", lambda line: amount_text(line.takes, line.decimals)),
+        (">net", lambda line: "-" * (line.net < 0) + amount_text(abs(line.net), line.decimals)),
+        ("-", lambda line: f"{amount_text(line.covered, line.decimals)} fell on cover" if line.covered else ""),
+        ("+>covered", lambda line: amount_text(line.covered, line.decimals)),
+        is_quiet=True,
+    )
     _sum_up(answer.statement)
 
 
 @app.command()
-@command
+@list_command
 def legs(
     market: MarketArgument,
     cycle: CycleOption = 0,
@@ -166,23 +173,23 @@ def legs(
     if as_json:
         emit_statement("cycle_legs", answer)
         return
-    if lines := answer.statement.lines:
-        print(
-            listing(
-                lines,
-                ("instruction", lambda line: line.reference or line.instruction.hex()[:8]),
-                ("from", lambda line: who_text(names, line.giver)),
-                ("to", lambda line: who_text(names, line.taker)),
-                (">amount", lambda line: amount_text(line.amount, line.decimals)),
-                ("asset", lambda line: asset_text(line.asset)),
-                ("outcome", lambda line: line.outcome + f": {who_text(names, line.giver)} was short" * line.is_short),
-            )
-        )
+    print_list(
+        answer.statement.lines,
+        ("-instruction", lambda line: line.reference or short_id(line.instruction, 8)),
+        ("+instruction", lambda line: line.instruction.hex()),
+        ("+reference", lambda line: line.reference),
+        ("from", lambda line: who_text(names, line.giver)),
+        ("to", lambda line: who_text(names, line.taker)),
+        (">amount", lambda line: amount_text(line.amount, line.decimals)),
+        ("asset", lambda line: asset_text(line.asset)),
+        ("outcome", lambda line: line.outcome + f": {who_text(names, line.giver)} was short" * line.is_short),
+        is_quiet=True,
+    )
     _sum_up(answer.statement)
 
 
 @app.command()
-@command
+@list_command
 def losses(
     market: MarketArgument,
     who: WhoArgument,
@@ -206,17 +213,15 @@ def losses(
         emit_statement("losses", answer)
         return
     told = answer.statement
-    if told.lines:
-        print(
-            listing(
-                told.lines,
-                ("creditor", lambda line: who_text(names, line.creditor)),
-                (">claim", lambda line: amount_text(line.claim, told.decimals)),
-                (">recovered", lambda line: amount_text(line.recovered, told.decimals)),
-                (">loss", lambda line: amount_text(line.loss, told.decimals)),
-                (">owes the member", lambda line: amount_text(line.owes, told.decimals)),
-            )
-        )
+    print_list(
+        told.lines,
+        ("creditor", lambda line: who_text(names, line.creditor)),
+        (">claim", lambda line: amount_text(line.claim, told.decimals)),
+        (">recovered", lambda line: amount_text(line.recovered, told.decimals)),
+        (">loss", lambda line: amount_text(line.loss, told.decimals)),
+        (">owes the member", lambda line: amount_text(line.owes, told.decimals)),
+        is_quiet=True,
+    )
     if not told.declared_ms:
         say(f"{who} is not in default at {told.market}")
         return

@@ -6,7 +6,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.output import (
+    counted,
+    list_command,
+    print_list,
+    say,
+    short_id,
+)
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
 
@@ -16,7 +22,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.obligations import Obligations
 
 
-@command
+@list_command
 def obligations(
     who: WhoArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -50,19 +56,17 @@ def obligations(
         emit_statement("obligations", answer)
         return
     lines = answer.statement.lines
-    if lines:
-        print(
-            listing(
-                lines,
-                ("since", lambda line: time_text(line.since_ms)),
-                ("debtor", lambda line: who_text(names, line.debtor)),
-                ("creditor", lambda line: who_text(names, line.creditor) + " (for a customer)" * line.is_for_customer),
-                (">amount", lambda line: f"{Decimal(line.amount):,f}"),
-                ("", lambda line: asset_text(line.asset)),
-                ("cause", lambda line: f"{line.cause.replace('_', ' ')} {_source(line.reference)}"),
-                ("obligation", lambda line: line.obligation.hex()),
-            )
-        )
+    print_list(
+        lines,
+        ("since", lambda line: time_text(line.since_ms)),
+        ("debtor", lambda line: who_text(names, line.debtor)),
+        ("creditor", lambda line: who_text(names, line.creditor) + " (for a customer)" * line.is_for_customer),
+        (">amount", lambda line: f"{Decimal(line.amount):,f}"),
+        ("(asset)", lambda line: asset_text(line.asset)),
+        ("cause", lambda line: f"{line.cause.replace('_', ' ')} {_source(line.reference)}"),
+        ("obligation", lambda line: line.obligation.hex()),
+        is_quiet=True,
+    )
     say(f"{counted(len(lines), 'open obligation')} of {who} at height {answer.height}")
 
 
@@ -70,4 +74,4 @@ def _source(reference: bytes) -> str:
     """Name the object that a debt arose from: a market by its name, any other by the start of its identifier."""
     if reference[16:].startswith(b"netting "):
         return reference[:16].rstrip(b"\0").decode(errors="replace")
-    return reference.hex()[:8]
+    return short_id(reference, 8)

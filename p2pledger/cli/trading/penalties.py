@@ -8,7 +8,13 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.output import (
+    counted,
+    list_command,
+    print_list,
+    say,
+    short_id,
+)
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, day_text, emit_statement, read_view, who_text
 
@@ -23,7 +29,7 @@ app = typer.Typer(help="Penalties for late trades.", no_args_is_help=True)
 
 
 @app.command("list")
-@command
+@list_command
 def listed(
     who: WhoArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -55,22 +61,24 @@ def listed(
         emit_statement("penalties.list", answer)
         return
     lines, accounts = answer.statement.lines, set(answer.statement.accounts)
-    if lines:
-        print(
-            listing(
-                lines,
-                ("day", lambda line: day_text(line.day)),
-                ("trade", lambda line: line.reference or line.instruction.hex()[:16]),
-                ("from", lambda line: who_text(names, line.debtor)),
-                ("to", lambda line: who_text(names, line.creditor)),
-                (">late", lambda line: f"{amount_text(line.quantity, line.decimals)} {asset_text(line.asset)}"),
-                (">value", lambda line: amount_text(line.value, line.money_decimals) if line.value else ""),
-                (">rate", lambda line: line.rate if line.rate_days == 1 else f"{line.rate}/{line.rate_days}"),
-                (">penalty", lambda line: amount_text(line.amount, line.money_decimals) if line.value else ""),
-                ("", lambda line: asset_text(line.money)),
-                ("status", lambda line: line.status),
-            )
-        )
+    print_list(
+        lines,
+        ("day", lambda line: day_text(line.day)),
+        ("-trade", lambda line: line.reference or short_id(line.instruction)),
+        ("+instruction", lambda line: line.instruction.hex()),
+        ("+reference", lambda line: line.reference),
+        ("from", lambda line: who_text(names, line.debtor)),
+        ("to", lambda line: who_text(names, line.creditor)),
+        ("+>late", lambda line: amount_text(line.quantity, line.decimals)),
+        ("+asset", lambda line: asset_text(line.asset)),
+        ("->late", lambda line: f"{amount_text(line.quantity, line.decimals)} {asset_text(line.asset)}"),
+        (">value", lambda line: amount_text(line.value, line.money_decimals) if line.value else ""),
+        (">rate", lambda line: line.rate if line.rate_days == 1 else f"{line.rate}/{line.rate_days}"),
+        (">penalty", lambda line: amount_text(line.amount, line.money_decimals) if line.value else ""),
+        ("(money)", lambda line: asset_text(line.money)),
+        ("status", lambda line: line.status),
+        is_quiet=True,
+    )
     for money, decimals in sorted({(line.money, line.money_decimals) for line in lines}):
         pays = [line for line in lines if line.money == money and line.debtor in accounts]
         gets = [line for line in lines if line.money == money and line.creditor in accounts]
@@ -81,7 +89,7 @@ def listed(
 
 
 @app.command()
-@command
+@list_command
 def rules(
     calendar: Annotated[str, typer.Argument(metavar="CALENDAR", help="The calendar of the market.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -114,12 +122,10 @@ def rules(
     print(f"cash rate  {found.cash_rate} a year")
     print(f"retries    every {counted(found.retry_minutes, 'minute') if found.retry_minutes else 'business day'}")
     print(f"buy-in     {'after ' + counted(found.buy_in_days, 'business day') if found.buy_in_days else 'none'}\n")
-    print(
-        listing(
-            found.categories,
-            ("category", lambda line: line.category),
-            (">a day", lambda line: line.rate),
-            ("CFI", lambda line: line.cfi),
-            ("securities", lambda line: ", ".join(map(asset_text, line.securities))),
-        )
+    print_list(
+        found.categories,
+        ("category", lambda line: line.category),
+        (">a day", lambda line: line.rate),
+        ("CFI", lambda line: line.cfi),
+        ("securities", lambda line: ", ".join(map(asset_text, line.securities))),
     )

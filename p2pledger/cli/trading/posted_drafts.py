@@ -11,7 +11,14 @@ import typer
 
 from p2pledger.api.references import identifier_named, is_prefix
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, emit, listing, say
+from p2pledger.cli.output import (
+    command,
+    counted,
+    emit,
+    list_command,
+    print_list,
+    say,
+)
 from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheets, tell_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import TimeoutOption
@@ -61,7 +68,7 @@ def post(
     _tell(_session(run, directory, node, by, key, timeout), as_json)
 
 
-@command
+@list_command
 def listed(
     who: WhoArgument,
     ended: Annotated[bool, typer.Option("--all", help="Also those that were executed, declined or expired.")] = False,
@@ -78,16 +85,14 @@ def listed(
     if as_json:
         emit("p2pledger.posted_drafts/1", {"drafts": list(map(_plain, found))})
         return
-    print(
-        listing(
-            found,
-            ("id", lambda draft: draft.id.hex()),
-            ("status", lambda draft: draft.status),
-            ("posted by", lambda draft: who_text(draft.names, draft.line.by)),
-            ("about", lambda draft: ", ".join(dict.fromkeys(draft.line.about))),
-            ("deadline", lambda draft: time_text(draft.line.expires_ms)),
-            ("missing", lambda draft: ", ".join(draft.missing)),
-        )
+    print_list(
+        found,
+        ("id", lambda draft: draft.id.hex()),
+        ("status", lambda draft: draft.status),
+        ("posted by", lambda draft: who_text(draft.names, draft.line.by)),
+        ("about", lambda draft: ", ".join(dict.fromkeys(draft.line.about))),
+        ("deadline", lambda draft: time_text(draft.line.expires_ms)),
+        ("missing", lambda draft: ", ".join(draft.missing)),
     )
     say(f"{counted(len(found), 'draft')}; read one with: p2pledger draft show ID")
 

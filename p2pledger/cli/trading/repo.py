@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
-from operator import itemgetter
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from p2pledger.api.references import identifier_named
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, say, table
+from p2pledger.cli.output import command, counted, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import (
     AtOption,
@@ -32,7 +32,7 @@ app = typer.Typer(help="Show repos and pledges.", no_args_is_help=True)
 
 
 @app.command("list")
-@command
+@list_command
 def listed(
     who: WhoArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -46,6 +46,8 @@ def listed(
     \b
     Example: p2pledger repo list broker-1
     """
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Questions, names: Names) -> Viewed[Repos]:
         party = account_named_by(names, who)
@@ -61,11 +63,22 @@ def listed(
         emit_statement("repos", answer)
         return
     lines = sorted(answer.statement.lines, key=lambda line: (not line.end_day, line.end_day, line.package))
-    if lines:
-        columns = ("id", "kind", "seller", "buyer", "collateral", "cash", "rate", "end", "status")
-        print(
-            table(columns, [itemgetter(*columns)(_facts(line, names)) for line in lines], right=("collateral", "cash"))
-        )
+
+    def fact(name: str) -> Callable[[RepoLine], str]:
+        return lambda line: _facts(line, names)[name]
+
+    print_list(
+        lines,
+        *((name, fact(name)) for name in ("id", "kind", "seller", "buyer")),
+        *((f"->{name}", fact(name)) for name in ("collateral", "cash")),
+        ("+>units", lambda line: amount_text(line.units, line.decimals)),
+        ("+asset", lambda line: asset_text(line.asset)),
+        ("+>cash", lambda line: amount_text(line.cash, line.money_decimals)),
+        ("+money", lambda line: asset_text(line.money)),
+        ("+start", fact("start")),
+        *((name, fact(name)) for name in ("rate", "end", "status")),
+        is_quiet=True,
+    )
     for agreement in answer.statement.agreements:
         _print_agreement(agreement, names)
     say(f"{counted(len(lines), 'open repo')} of {who} at height {answer.height}")

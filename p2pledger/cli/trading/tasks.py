@@ -8,7 +8,14 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.output import (
+    Column,
+    counted,
+    list_command,
+    listing,
+    print_list,
+    say,
+)
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import (
     AtOption,
@@ -28,7 +35,7 @@ if TYPE_CHECKING:
 __all__ = ["break_table", "breaks", "tasks"]
 
 
-@command
+@list_command
 def tasks(
     who: WhoArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -49,15 +56,13 @@ def tasks(
         emit_statement("tasks", answer)
         return
     lines = answer.statement.lines
-    print(
-        listing(
-            lines,
-            ("task", lambda line: line.what.replace("_", "-")),
-            ("account", lambda line: who_text(names, line.account)),
-            ("about", lambda line: line.sentence),
-            ("until", lambda line: time_text(line.deadline_ms)),
-            ("id", lambda line: plain_of(line.reference)),
-        )
+    print_list(
+        lines,
+        ("task", lambda line: line.what.replace("_", "-")),
+        ("account", lambda line: who_text(names, line.account)),
+        ("about", lambda line: line.sentence),
+        ("until", lambda line: time_text(line.deadline_ms)),
+        ("id", lambda line: plain_of(line.reference)),
     )
     if any(line.what == "cover" for line in lines):
         say("what is not there in time is tried again on each business day, until the day that is named")
@@ -72,7 +77,7 @@ def tasks(
     say(f"{counted(len(lines), 'task')} for {who} at height {answer.height}, {time_text(answer.statement.time_ms)}")
 
 
-@command
+@list_command
 def breaks(
     asset: Annotated[str, typer.Option("--asset", help="Only of this mirror, such as CND100000017@CCDC.")] = "",
     with_closed: Annotated[
@@ -96,13 +101,16 @@ def breaks(
         emit_statement("breaks", answer)
         return
     lines = answer.statement.lines
-    if lines:
-        print(break_table(lines))
+    print_list(lines, *_break_columns(), is_quiet=True)
     say(f"{counted(len(lines), 'break')} at height {answer.height}")
 
 
 def break_table(lines: Sequence[BreakLine]) -> str:
     """Each mirror that does not agree, with both totals and since when."""
+    return listing(lines, *_break_columns())
+
+
+def _break_columns() -> tuple[Column[BreakLine], ...]:
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
@@ -110,13 +118,12 @@ def break_table(lines: Sequence[BreakLine]) -> str:
         sign = "+" if line.held > line.stated else "-"
         return sign + amount_text(abs(line.held - line.stated), line.decimals)
 
-    return listing(
-        lines,
+    return (
         ("mirror", lambda line: asset_text(line.asset)),
         ("since", lambda line: day_text(line.since_day)),
         ("last stated", lambda line: day_text(line.day)),
         (">register outside", lambda line: amount_text(line.stated, line.decimals)),
         (">on the ledger", lambda line: amount_text(line.held, line.decimals)),
         (">difference", difference),
-        ("", lambda line: "open" if line.is_open else "closed"),
+        ("(status)", lambda line: "open" if line.is_open else "closed"),
     )
