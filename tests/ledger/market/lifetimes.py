@@ -10,7 +10,7 @@ STANDING = {
     # Validator sets prove old blocks to light clients, and evidence bars a key for good.
     "validators": "ParameterRow ValidatorsRow EvidenceRow RulesRow Native Issued Stake Staked Period Attested "
     "DecisionRow Ranked Ranking",
-    "orders": "Summed",
+    "orders": "BucketSum Summed",
     "parties": "Party Owner PartyAccount Lookalike Beneficiary Permission Claim Trusted",
     "governance": "ArticleRow MemberRow ReaderRow SuccessorRow VotingRuleRow OperatorRow BylawRow",
     "recovery": "GuardiansRow RecoveryRow RecoveredRow",
@@ -39,7 +39,7 @@ DELETED_WHEN_FINISHED = {
     "settlement": "Statement Search MarketClaim LateLeg UseRow Debt Waiting Watch",
     "offers": "OfferRow",
     "payments": "Waiting",
-    "orders": "OrderOver Seizing BucketSum",
+    "orders": "OrderOver Seizing",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",
     "contracts": "Pledged MarginRow",
     "corporate actions": "RecordDay OpenAction Entitled",

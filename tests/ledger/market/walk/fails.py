@@ -9,7 +9,8 @@ from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_k
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
 from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
-from p2pledger.ledger.market.features.settlement.rows import Settlement, legs_of
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
+from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.primitives.market import fails
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import PublishValue
@@ -95,8 +96,10 @@ def new_parts(before: Books, after: Books) -> list[bytes]:
 
 
 def retried(before: Books, after: Books) -> set[bytes]:
-    """The trades that waited for units and were taken off their list in a block."""
-    return {row.instruction for key, row in before.rows(Waiting) if after.row(Waiting, key) is None}
+    """The trades that stopped waiting for units in a block, and those whose rest a cycle tried after a part."""
+    cut = {key[1:33] for key, pieces in after.rows(Pieces) if pieces != before.row(Pieces, key)}
+    in_cycles = {each for each in cut if (row := before.row(InstructionRow, each)) and row.due_kind == DueKind.CYCLE}
+    return in_cycles | {row.instruction for key, row in before.rows(Waiting) if after.row(Waiting, key) is None}
 
 
 def penalties_paid(before: Books, after: Books, ways: Ways) -> None:

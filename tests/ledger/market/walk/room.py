@@ -670,9 +670,12 @@ class Room:
         announced = len(legs)
         if self.one_in(6):
             announced += self.pick((1, 1, 2, -1))
+        salt, settle_day = self.salt(), self.today + self.pick((0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 3, -1))
+        trade_day = self.today
+        if self.stage.rules_version >= 5 and (settle_day < trade_day or zlib.crc32(salt) % 16 == 0):
+            trade_day = settle_day = self.today - (1, 1, 2, 5, 40)[zlib.crc32(salt) % 5]  # Instructed late.
         return instructions.Instruct(
-            by, self.salt(), origin, counterparty, "", self.today,
-            self.today + self.pick((0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 3, -1)),
+            by, salt, origin, counterparty, "", trade_day, settle_day,
             self.pick(("", "", "", "", "", "", "A", "B", "C")), 0, max(1, announced), tuple(legs),
         )  # fmt: skip
 
