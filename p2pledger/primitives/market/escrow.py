@@ -42,7 +42,7 @@ class OpenEscrow(Operation):
     after_height: int = 0
     preimage_hash: Annotated[Digest, OPTIONAL] = b""
     expires_ms: TimeMs = 0
-    """The last time at which it can be fulfilled. Afterwards the units are returned."""
+    """The last time at which it can be fulfilled. It must be given. Afterwards the units are returned."""
 
     @property
     def id(self) -> bytes:
