@@ -24,6 +24,6 @@ InstitutionOption = Annotated[
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="One JSON object on stdout.")]
 CsvOption = Annotated[bool, typer.Option("--csv", help="The whole list as CSV on stdout.")]
-NodeOption = Annotated[str, typer.Option("--node", help="The node to ask; any that runs if not given.")]
+NodeOption = Annotated[str, typer.Option("--node", help="The node to query; by default any running one.")]
 
 DEFAULT_DIRECTORY = Path("p2pledger-cluster")

@@ -1,4 +1,4 @@
-"""How commands speak: data on stdout, talk on stderr, errors in words, and exit codes that mean something."""
+"""Output of commands: data on stdout as tables, JSON or CSV; messages and errors on stderr; exit codes."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ _arguments: ContextVar[Mapping[str, Any] | None] = ContextVar("arguments", defau
 
 
 class ExitCode:
-    """What a command ends with; see the package's docstring."""
+    """The exit codes; the package's docstring explains them."""
 
     OK = 0
     FAILED = 1
@@ -78,7 +78,7 @@ _CODES = {
     "timeout": ExitCode.TIMEOUT,
     "timed_out": ExitCode.TIMEOUT,
 }
-"""Exit codes of errors that are told apart by their stable code rather than by their class."""
+"""Exit codes that follow from an error's code rather than from its class."""
 
 
 _UNBOUNDED = frozenset({"seed", "timeout", "wait", "max_fee", "amount"})
@@ -86,37 +86,37 @@ _UNBOUNDED = frozenset({"seed", "timeout", "wait", "max_fee", "amount"})
 _DISK_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EROFS)
 
 _NEXT = {
-    "expired": "Send it again: what is signed is valid for a window of heights only",
-    "duplicate": "It was executed before; 'p2pledger tx show' tells with what outcome",
+    "expired": "Send it again: a signed transaction is valid only for a window of heights",
+    "duplicate": "It was executed before; 'p2pledger tx show' shows the outcome",
     "fee_too_low": "Allow more with --max-fee",
-    "unauthorised": "Leave --sign away, so that whoever has to sign does, or name all of them",
-    "insufficient_free": "'p2pledger account positions' shows what is free, and what the rest is needed for",
+    "unauthorised": "Omit --sign, so that all required signers sign, or name all of them",
+    "insufficient_free": "'p2pledger account positions' shows the free units, and the encumbrances of the rest",
     "unknown_account": "Give the name of a party, or 12 to 64 hexadecimal digits of an account",
-    "not_permitted": "'p2pledger party permissions explain' shows every rule that was weighed",
-    "not_matched": "'p2pledger instruction show' tells who has not affirmed; 'p2pledger instruction affirm' does it",
-    "on_hold": "'p2pledger instruction show' tells who holds it; 'p2pledger instruction hold' lets it go on",
+    "not_permitted": "'p2pledger party permissions explain' shows every rule that was evaluated",
+    "not_matched": "'p2pledger instruction show' shows who has not affirmed; 'p2pledger instruction affirm' does it",
+    "on_hold": "'p2pledger instruction show' shows who holds it; 'p2pledger instruction hold --on off' releases it",
     "unknown_instruction": "'p2pledger instruction list' shows them all",
-    "irrevocable": "Whoever wants it back has to trade back; only two regulators can stop it",
+    "irrevocable": "Enter an opposite trade to reverse it; only two regulators can stop it",
     "bad_part": "'p2pledger instruction show' gives the open quantity; both sides need 'instruction allow-partial'",
-    "late": "Take a later settlement day",
-    "too_early": "It settles by itself when its time comes",
-    "stale_attestation": "The attestor states the deposits anew: 'p2pledger money attest'",
-    "above_attestation": "'p2pledger money supply' shows what circulates and what is attested",
-    "short_reserves": "It waits its turn, or its payer cancels it; 'p2pledger money supply' shows the reserves",
-    "not_in_force": "'p2pledger network rules show' tells which rules are in force; a quorum activates later ones",
-    "order_stops": "'p2pledger account orders list' shows the orders; whoever is under one may appeal",
+    "late": "Choose a later settlement date",
+    "too_early": "It settles automatically when it is due",
+    "stale_attestation": "The attestor must attest the deposits again: 'p2pledger money attest'",
+    "above_attestation": "'p2pledger money supply' shows the circulating and the attested amount",
+    "short_reserves": "It stays queued unless its payer cancels it; 'p2pledger money supply' shows the reserves",
+    "not_in_force": "'p2pledger network rules show' shows the rules in force; a quorum activates later ones",
+    "order_stops": "'p2pledger account orders list' shows the orders; an affected party may appeal",
     "last_signature": "'p2pledger draft sign ID WHO' signs and executes it",
-    "bad_recovery": "'p2pledger account recovery show' tells who the guardians are and what is pending",
+    "bad_recovery": "'p2pledger account recovery show' shows the guardians and any pending recovery",
     "second_approver": "Name two parties of role regulator, who both sign",
     "identifier_used": "It was entered before, so do not send it again. A new record needs another --salt",
     "before_window": "Check with 'p2pledger instruction show' whether it has settled; if not, agree a later trade date",
     "retired": "Nothing can change it any more; 'p2pledger proof record' shows how it ended",
 }
-"""Advice about refusals for which there is an answer; for the others it is in the operation's own rule."""
+"""The next step after a refusal, by reason. Other reasons refer to the operation's reference."""
 
 
 def show_all_letters(stream: TextIO) -> None:
-    """Lets a stream take every text. Letters that its encoding lacks are written as in JSON: 北 as ``\\u5317``."""
+    """Make a stream escape the characters that its encoding lacks, as JSON does: 北 as ``\\u5317``."""
     if isinstance(stream, io.TextIOWrapper):
         codecs.register_error("p2pledger.escape", _escaped)
         stream.reconfigure(errors="p2pledger.escape")
@@ -129,7 +129,7 @@ def _escaped(error: UnicodeError) -> tuple[str, int]:
 
 
 def say(sentence: str = "") -> None:
-    """Talk: for people, on stderr."""
+    """Print a message for people on stderr."""
     print(sentence, file=sys.stderr, flush=True)
 
 
@@ -147,7 +147,7 @@ def lacks_text(line: ShortLine) -> str:
 
 
 def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] = ()) -> None:
-    """Why the ledger refuses: the sentence of the code, who ``lacks`` what, the rule, and what to do next."""
+    """Explain a refusal: its reason, the shortfalls in ``lacks``, the rule, and the next step."""
     from p2pledger.primitives.reasons import Reason, sentence_of
 
     say(sentence_of(code))
@@ -161,12 +161,12 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
 
 
 def emit(schema: str, values: dict[str, Any]) -> None:
-    """Data: one JSON object in one line on stdout."""
+    """Print one JSON object on one line of stdout."""
     print(json.dumps({"schema": schema, **values, **stale_field()}, ensure_ascii=False), flush=True)
 
 
 def emit_error(code: str, what: str, where: str = "", why: str = "", hint: str = "") -> None:
-    """An error as data."""
+    """Print an error as JSON."""
     emit("p2pledger.error/1", {"code": code, "what": what, "where": where, "why": why, "hint": hint})
 
 
@@ -194,13 +194,13 @@ def table(titles: Sequence[str], rows: Iterable[Sequence[object]], right: Sequen
 
 
 def _in_one_line(text: str) -> str:
-    """The text without line ends and what commands a terminal: names come from others."""
+    """Escape line breaks and control characters, because names are untrusted."""
     unseen = r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]"
     return text if text.isprintable() else re.sub(unseen, lambda found: repr(found[0])[1:-1], text)
 
 
 def _width(text: str) -> int:
-    """The columns that a text takes: Chinese letters take two, accents of their own none."""
+    """Return the width of a text in columns: two for a wide character, none for a combining one."""
     if text.isascii():
         return len(text)
     return sum(0 if combining(letter) else 2 if east_asian_width(letter) in "WF" else 1 for letter in text)
@@ -298,7 +298,7 @@ def arguments() -> Mapping[str, Any]:
 
 
 def command(function: Callable[Parameters, Result]) -> Callable[Parameters, Result]:
-    """Wraps a command: errors become words and an exit code, and nobody sees a traceback without asking for it."""
+    """Wrap a command, so that an error becomes a message and an exit code instead of a traceback."""
 
     @wraps(function)
     def run(*args: Parameters.args, **kwargs: Parameters.kwargs) -> Result:
@@ -329,7 +329,7 @@ def _check_number(name: str, value: object) -> None:
 
 
 def root_cause(error: BaseException) -> BaseException:
-    """What to tell of a group of errors: the first of our own, else an interruption, else the first of all."""
+    """Return the error to report from a group: an interruption, else the first of our own, else the first."""
     leaves: list[BaseException] = []
 
     def collect(item: BaseException) -> None:

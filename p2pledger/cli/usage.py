@@ -55,7 +55,7 @@ class Commands(TyperGroup):
 
 
 def narrowed(app: typer.Typer, arguments: Sequence[str]) -> typer.Typer:
-    """The app with only the command or group that the arguments begin with; the whole app if they name none.
+    """Return the app with only the command or group that the arguments begin with; the whole app if they name none.
 
     Typer builds every command of an app before it runs one, which takes longer than most commands do.
     """
@@ -70,7 +70,7 @@ def narrowed(app: typer.Typer, arguments: Sequence[str]) -> typer.Typer:
 
 
 def native_money(text: str) -> int:
-    """An amount of native money, which has no decimals, as people write it: 5000, 5,000 or 5 000."""
+    """Parse an amount of native money, which has no decimals: 5000, 5,000 or 5 000."""
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.text.amounts import units_of
 
@@ -84,7 +84,7 @@ def native_money(text: str) -> int:
 
 
 class AmountCommand(TyperCommand):
-    """A command that takes amounts: a negative one looks like an option, and is not told as an unknown one."""
+    """A command that takes amounts: it reports a negative one as such, not as an unknown option."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         given = list(args)

@@ -170,7 +170,7 @@ def test_somebody_new_signs_with_his_own_key(p2pledger: Command, place: tuple[st
     assert "its keys are not here" in stranger.talk
     forced = p2pledger(*give, 1, "--source", other["object"], "--target", "broker-1", "--sign", "broker-1", *place)
     assert (forced.code, "unauthorised" in forced.data) == (1, True)
-    assert "rule:  who signs transfer\n  next:  Leave --sign away" in forced.talk
+    assert "rule:  who signs transfer\n  next:  Omit --sign" in forced.talk
 
 
 def test_who_may_do_what_and_which_rule_says_so(p2pledger: Command, place: tuple[str, str]) -> None:

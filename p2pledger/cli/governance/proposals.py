@@ -238,7 +238,7 @@ def show(
 @app.command("list")
 @list_command
 def listed(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
-    """List all proposals, decrees of the operator, and changes by node keys.
+    """List all proposals, decrees and changes made by node keys.
 
     \b
     Example: p2pledger network proposal list

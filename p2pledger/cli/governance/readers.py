@@ -37,7 +37,7 @@ def show(
     as_json: JsonOption = False,
     at: AtOption = "",
 ) -> None:
-    """Say whether the network is open, what each keeper of a register wants, and what the one who asks may read.
+    """Show whether the network is open, and what you may read. It also lists the vote of each register's keeper.
 
     \b
     Example: p2pledger network readers show --as broker-1
@@ -66,7 +66,9 @@ def close(
     max_fee: MaxFeeOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Let each member read only its own data, once more than half of the keepers want it.
+    """Vote to restrict each member to its own data.
+
+    The network closes once more than half of the keepers have voted for it.
 
     Keepers may decide together or one by one, each with its own key. Brokers then see their own accounts, custodians
     those that they keep, depositories their registers, regulators, auditors and the nodes everything.
@@ -89,7 +91,9 @@ def open_again(
     max_fee: MaxFeeOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Let every member read everything again, unless more than half of the keepers still want it closed.
+    """Vote to let every member read everything.
+
+    The network opens unless more than half of the keepers still want it closed.
 
     \b
     Example: p2pledger network readers open CSDC

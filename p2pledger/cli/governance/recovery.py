@@ -161,7 +161,7 @@ def cancel(
     draft: DraftOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Stop a pending recovery: as the account with one guardian, as enough guardians, or as two regulators.
+    """Cancel a pending recovery. Signed by the account and one guardian, by enough guardians, or by two regulators.
 
     \b
     Example: p2pledger account recovery cancel broker-1 --by broker-1 --by ICBC

@@ -31,7 +31,7 @@ FileArgument = Annotated[Path, typer.Argument(help="The file of the proposal.")]
 @app.command()
 @command
 def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
-    """Show the rules version in force, the one that is to come, and the newest that this program knows.
+    """Show the current, scheduled and newest known rules version.
 
     \b
     Example: p2pledger network rules show

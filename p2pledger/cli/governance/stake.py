@@ -52,7 +52,7 @@ def stake_show(
     node: NodeOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Show stakes: whose, how much, behind which key, and how much coin-age they have gathered.
+    """List stakes with their owner, amount, key and coin-age.
 
     \b
     Example: p2pledger network stake show VENUE-A
@@ -207,7 +207,7 @@ def undelegate(
 def delegates_show(
     directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False
 ) -> None:
-    """Show the delegates, what they did in this epoch, and whose turn it is; all worked out again from the rows.
+    """Show the delegates, their record in this epoch, and their order. The order is recomputed from the state.
 
     The order that comes out is compared with who wrote the final blocks of this round: exit code 1 if it differs.
 

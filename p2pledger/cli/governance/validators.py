@@ -46,7 +46,7 @@ FileArgument = Annotated[Path, typer.Argument(help="The file of the proposal.")]
 @app.command()
 @list_command
 def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
-    """Show the validators of this epoch, of those to come, and who was found to contradict itself.
+    """Show the current and future validators, and equivocators.
 
     \b
     Example: p2pledger network validators show
@@ -106,7 +106,7 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
 def attendance(
     directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False
 ) -> None:
-    """Show how many proposals each validator made, missed or withheld, as one node saw it since its start.
+    """Show each validator's made, missed and withheld proposals. The counts are those of one node since its start.
 
     A turn is excused if that node has no reason to blame its validator. Ask several nodes before a vote
     (docs/operating/monitoring.md).
@@ -158,7 +158,7 @@ def propose(
     as_json: JsonOption = False,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
-    """Write a proposal for other validators than those known to the ledger now. The file must not exist.
+    """Write a proposal to change the validator set. The file must not exist.
 
     \b
     Examples: p2pledger network validators propose change.json --remove VENUE-B

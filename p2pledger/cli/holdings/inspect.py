@@ -127,7 +127,7 @@ def show(
     as_json: JsonOption = False,
     reader: LookOption = "",
 ) -> None:
-    """Print a block: its operations, and what settled in it, with who gave what to whom.
+    """Print a block with its operations and settled movements.
 
     \b
     Example: p2pledger network block show 12

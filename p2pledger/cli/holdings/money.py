@@ -26,7 +26,7 @@ def money_supply(
     as_json: JsonOption = False,
     at: AtOption = "",
 ) -> None:
-    """Show all money: base money and the money of each bank, what stands behind it, and the totals.
+    """Show base money and bank money, its backing, and totals.
 
     \b
     Example: p2pledger money supply

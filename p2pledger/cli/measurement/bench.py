@@ -47,7 +47,9 @@ def bench_core(
     level: Annotated[list[str] | None, typer.Option("--level", help="Only this CPU level; may be repeated.")] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Measure hashing, Merkle trees, signatures, blocks and the state tree on one core, beside their peers.
+    """Benchmark the core against other libraries.
+
+    It measures hashing, Merkle trees, signatures, blocks and the state tree on one core.
 
     \b
     Examples: taskset -c 1 p2pledger bench core
@@ -112,7 +114,7 @@ def bench_contracts(
     count: Annotated[int, typer.Option("--count", min=1, max=10**7, help="Contracts of each kind.")] = 1_000,
     as_json: JsonOption = False,
 ) -> None:
-    """Measure how long one core takes to project contracts of thirty years.
+    """Measure the projection of 30-year contracts on one core.
 
     \b
     Example: taskset -c 1 p2pledger bench contracts
@@ -146,7 +148,9 @@ def bench_day(
     seed: Annotated[int, typer.Option("--seed", help="Sellers, buyers and sizes come from this number.")] = 1,
     as_json: JsonOption = False,
 ) -> None:
-    """Settle a real day gross and in cycles: funding, liquidity, credit, margin and processor time, on one core.
+    """Settle a real trading day, gross and in netting cycles.
+
+    It reports funding, liquidity, credit, margin and processor time, on one core.
 
     \b
     Example: p2pledger bench day --trades xetra_20170728 --limit 10000
@@ -175,7 +179,7 @@ def bench_coupon(
     ] = 500,
     as_json: JsonOption = False,
 ) -> None:
-    """Measure how a bond pays a coupon to many holders: processor time of the blocks that it takes, on one core.
+    """Measure the processor time of a coupon to many holders.
 
     \b
     Example: taskset -c 1 p2pledger bench coupon
@@ -202,7 +206,7 @@ def bench_netting(
     ] = 0,
     as_json: JsonOption = False,
 ) -> None:
-    """Measure how a netting cycle closes: processor time of the blocks that it takes, on one core.
+    """Measure the processor time of closing a netting cycle.
 
     \b
     Example: p2pledger bench netting --instructions 10000
@@ -278,7 +282,7 @@ def bench_finality(
         bool, typer.Option("--stages/--no-stages", help="Trace the nodes, and split the latency into stages.")
     ] = True,
 ) -> None:
-    """Measure how long it takes until a trade is final, over the offered load, and where that time goes.
+    """Measure the time to finality by offered load, and its stages.
 
     \b
     Examples: p2pledger bench finality --rates 500,5000 --runs 5
@@ -333,7 +337,9 @@ def bench_gossip(
     out: OutOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Measure how fast payloads reach every node, encrypted and authenticated, over size and rate.
+    """Measure the time for payloads to reach every node.
+
+    It varies size and rate, over encrypted and authenticated sessions.
 
     \b
     Examples: p2pledger bench gossip
@@ -375,7 +381,7 @@ def bench_capacity(
     as_json: JsonOption = False,
     set_options: SetOption = None,
 ) -> None:
-    """Measure how large a block may be, what the network then sustains, and what binds.
+    """Measure the largest block, its throughput and the bottleneck.
 
     Without --network the links of four validators are shaped to Frankfurt, London, Virginia and Tokyo.
 
@@ -433,7 +439,7 @@ def bench_storage(
     as_json: JsonOption = False,
     set_options: SetOption = None,
 ) -> None:
-    """Measure what a settled trade costs on disk, and how long the nodes take to come back from it.
+    """Measure disk use per settled trade, and restart time.
 
     \b
     Example: p2pledger bench storage --trades 50000 --runs 1
@@ -474,7 +480,7 @@ def bench_year(
     out: OutOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Play business days through one validator, its store and its index, and measure what grows.
+    """Measure the growth of a validator over many business days. It runs one validator with its store and its index.
 
     \b
     Examples: p2pledger bench year
@@ -497,7 +503,7 @@ def bench_all(
     runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row.")] = 3,
     seed: Annotated[int, typer.Option("--seed", help="Of everything.")] = 1,
 ) -> None:
-    """Measure gossip, finality, storage, and the capacity of blocks (quick), one after another, each in its own folder.
+    """Run the gossip, finality, storage and quick capacity benchmarks. Each writes its own folder.
 
     \b
     Example: p2pledger bench all --out results
@@ -533,7 +539,7 @@ def bench_rerun(
     out: OutOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Measure again what a result folder measured, with the same arguments, into a new folder.
+    """Repeat the benchmark of a result folder, into a new folder.
 
     \b
     Example: p2pledger bench rerun p2pledger-bench/finality-1 --out again
@@ -621,7 +627,7 @@ def bench_compare(
 @app.command("report")
 @command
 def bench_report(folder: Annotated[Path, typer.Argument(help="A result folder.")]) -> None:
-    """Write the page of a result folder anew, of a partial one too: report.html in it.
+    """Regenerate report.html in a result folder, even a partial one.
 
     \b
     Example: p2pledger bench report p2pledger-bench/finality-1
@@ -640,7 +646,9 @@ def bench_links(
     kernel: Annotated[bool, typer.Option("--kernel/--no-kernel", help="Beside netem and tbf, where permitted.")] = True,
     as_json: JsonOption = False,
 ) -> None:
-    """Check shaped links without their model: are delays and rates within 5 % of the manifest? Exit code 1 if not.
+    """Check that shaped links match their manifest.
+
+    Exit code 1 unless the measured delays and rates are within 5 % of it.
 
     \b
     Examples: p2pledger bench links

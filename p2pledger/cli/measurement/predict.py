@@ -45,7 +45,7 @@ def predict(
     as_json: JsonOption = False,
     set_options: SetOption = None,
 ) -> None:
-    """Predict latency and capacity for validators with a machine each, from costs measured on this machine.
+    """Predict latency and capacity with one machine per validator. The prediction uses costs measured on this machine.
 
     \b
     Examples: p2pledger bench sim predict -n 30 -n 100 --check

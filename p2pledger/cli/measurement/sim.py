@@ -65,7 +65,9 @@ def run(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Live through seeded worlds and judge them: agreement, conservation, progress. Exit code 1 on a violation.
+    """Run seeded simulations, and check their invariants.
+
+    It checks agreement, conservation and progress. Exit code 1 on a violation.
 
     \b
     Examples: p2pledger bench sim run --seed 7
@@ -140,7 +142,7 @@ def model(
     ] = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Search a small model of Simplex to its last state: can two conflicting blocks become final?
+    """Explore every state of a small model of Simplex. It checks that no two conflicting blocks become final.
 
     Four validators, every choice of the faulty ones. Exit code 1 if a property is broken, with a shortest run.
     Rules that can be left out: one-block, parent, gap, exclusive, quorum.
@@ -250,7 +252,7 @@ def campaign(
     business: BusinessOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Live through many seeded worlds in several processes. Exit code 1 on a violation.
+    """Run many seeded simulations in several processes.
 
     \b
     Examples: p2pledger bench sim campaign --seeds 1..2000
@@ -319,7 +321,7 @@ def views(
     delay_ms: Annotated[int, typer.Option("--delay-ms", min=1, max=49_999, help="What every message takes.")] = 10,
     as_json: JsonOption = False,
 ) -> None:
-    """Measure what a view of Simplex costs with many validators: network delays, processor time, bytes.
+    """Measure the cost of a Simplex view with many validators. It reports network delays, processor time and bytes.
 
     \b
     Examples: p2pledger bench sim views --validators 30 --views 50
@@ -368,7 +370,7 @@ def engines(
     seed: Annotated[int, typer.Option("--seed", min=0, help="Trades and worlds come from this number.")] = 1,
     as_json: JsonOption = False,
 ) -> None:
-    """Settle the same trades under every engine, and compare who holds what. Exit code 1 if anything differs.
+    """Settle the same trades under every engine, and compare holdings. Exit code 1 if they differ.
 
     The root is the one over the securities tables: native money, rewards, stakes and what the engines note are theirs.
 
@@ -425,7 +427,9 @@ def baseline(
     seed: Annotated[int, typer.Option("--seed", min=0, help="Trades and world come from this number.")] = 1,
     as_json: JsonOption = False,
 ) -> None:
-    """Sell bonds in another depository's market: by custody transfer at T+1, and on one ledger. Compare the times.
+    """Compare a sale across depositories with custody transfer.
+
+    It sells bonds in another depository's market, at T+1 and on one ledger, and compares the times.
 
     Exit code 1 if books do not add up or differ.
 

@@ -428,7 +428,7 @@ def _warn(state: ClusterState, genesis: Genesis, health: dict[str, tuple[str, st
 @app.command()
 @list_command
 def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """Show the nodes: state, whether they vote, process, port, height, use of the machine, health."""
+    """Show the state, height and health of each node."""
     import trio
 
     from p2pledger.cluster.consortium import load_genesis
@@ -526,7 +526,7 @@ def down(
     purge: Annotated[bool, typer.Option("--purge", help="Delete the directory with all its data and keys.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Stop all nodes in good order, and end what a crashed run left behind."""
+    """Stop all nodes cleanly, including those left by a crashed run."""
     import shutil
     import time
 

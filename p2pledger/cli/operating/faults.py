@@ -25,7 +25,7 @@ def partition(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Cut the network: nodes of different groups have no sessions with each other. Clients reach all of them.
+    """Partition the network into groups of nodes. Clients still reach every node.
 
     \b
     Examples: p2pledger cluster fault partition VENUE-A
@@ -56,14 +56,14 @@ def bandwidth(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Give a node another uplink, which all that it sends to other nodes shares."""
+    """Limit the total uplink of a node to the other nodes."""
     ask(directory, "bandwidth", node, as_json, amount=bandwidth_mbit)
 
 
 @app.command()
 @command
 def pause(node: NodeArgument, directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """Let the process of a node stand still (SIGSTOP): its sessions stay open, and nothing is answered."""
+    """Suspend a node's process with SIGSTOP. Its sessions stay open, but it does not respond."""
     ask(directory, "pause", node, as_json)
 
 
@@ -77,7 +77,7 @@ def kill(node: NodeArgument, directory: DirectoryOption = DEFAULT_DIRECTORY, as_
 @app.command()
 @command
 def restart(node: NodeArgument, directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """Start a node again, as cluster restart does; faults that concern it stay in force."""
+    """Restart a node, keeping its injected faults in force."""
     ask(directory, "restart", node, as_json)
 
 

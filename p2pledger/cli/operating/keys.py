@@ -103,7 +103,9 @@ def external(
     timeout: Annotated[float, typer.Option("--timeout", help="Seconds that it may take for an answer.")] = 30.0,
     as_json: JsonOption = False,
 ) -> None:
-    """Make a key file without a secret: another program signs, such as the driver of a hardware module.
+    """Create a key file for an external signer.
+
+    The file has no secret: another program signs, such as the driver of a hardware module.
 
     \b
     Example: p2pledger keys external alice.json -- python -m p2pledger.signers.example secret.json
@@ -121,7 +123,7 @@ def external(
 @app.command()
 @command
 def check(path: KeyArgument, as_json: JsonOption = False) -> None:
-    """Sign a test message, to see that the passphrase or the external signer works."""
+    """Test a passphrase or an external signer with a signature."""
     import os
 
     from p2pledger.cluster.keyfiles import KeyFile

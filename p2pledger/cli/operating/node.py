@@ -364,7 +364,9 @@ def clear_stop(
     yes: Annotated[bool, typer.Option("--yes", help="Confirm that the cause has been dealt with.")] = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
 ) -> None:
-    """Let a node start again after it stopped for a fork or a foreign state root.
+    """Allow a node to start again after a safety stop.
+
+    A node stops for safety when it sees a fork or a differing state root.
 
     Without --yes it only gives the reason for the stop.
     """
@@ -391,7 +393,7 @@ def clear_stop(
 @app.command("report-stop")
 @command
 def report_stop(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
-    """Serve /health and /metrics for a node that stopped for safety, until the stop is cleared.
+    """Serve /health and /metrics during a safety stop. It ends when the stop is cleared.
 
     It ends at once if there is no such stop, or if the node has no address for metrics.
     """

@@ -83,7 +83,7 @@ def propose(
     as_json: JsonOption = False,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
-    """Choose the last block from the reports, and name all validators that continue from it.
+    """Choose the last block from the reports, and the new validators.
 
     \b
     Example: p2pledger network restart propose draft.restart *.report --validator cards.toml -d alpha
@@ -111,7 +111,7 @@ def propose(
 @app.command()
 @command
 def show(file: PlanArgument, directory: InstitutionOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """Repeat the choice of the last block, and show the validators and who has signed."""
+    """Check a restart file, and show its validators and signers. It repeats the choice of the last block."""
     from p2pledger.cluster import restarting
 
     plan = restarting.load_plan(file)

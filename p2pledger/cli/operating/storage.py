@@ -28,7 +28,7 @@ _MIB = 1_048_576
 @app.command()
 @list_command
 def show(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """Show which heights the nodes of a directory keep, and the disk space that they take. They may be running."""
+    """Show the heights that each node keeps, and its disk use. The nodes may be running."""
     from p2pledger.server.disk_usage import usage_of
 
     found = [usage_of(folder) for folder in _folders(directory).values()]
@@ -104,7 +104,9 @@ def prune_index(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Delete old history from the index of a stopped node, with its retired records. Only an archive can rebuild it.
+    """Delete old history from the index of a stopped node.
+
+    This includes retired records. Only an archive node can rebuild it.
 
     \b
     Example: p2pledger node storage prune-index VENUE-A --keep-days 400

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["order_table", "orders_app"]
 
-orders_app = typer.Typer(help="Orders of authority.", no_args_is_help=True)
+orders_app = typer.Typer(help="Regulatory orders.", no_args_is_help=True)
 
 
 @orders_app.command("table")
@@ -60,7 +60,7 @@ def orders_list(
     at: AtOption = "",
     party: Annotated[str, typer.Option("--party", help="Only those that name this party or apply to everybody.")] = "",
 ) -> None:
-    """List the orders of authority: over whom, by whom, whether they stand, and which release lifted which.
+    """List regulatory orders with their subject, authority and status.
 
     \b
     Example: p2pledger account orders list

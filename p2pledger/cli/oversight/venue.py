@@ -39,7 +39,7 @@ def venue_report(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Tell a venue what became of its instructions: final, or failed with the code.
+    """List the outcomes of a venue's instructions, with reason codes.
 
     \b
     Example: p2pledger market venue report VENUE-A

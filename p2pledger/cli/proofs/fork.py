@@ -43,7 +43,9 @@ def show(
     touched: Annotated[bool, typer.Option("--trades", help="List the transactions that fell out, too.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Show a node's head, why it follows that chain, and its last reorganisations with the trades that they touched.
+    """Show a node's head and its recent reorganisations.
+
+    It says why the node follows that chain, and which trades were reverted.
 
     \b
     Examples: p2pledger network fork show
@@ -121,7 +123,7 @@ def evidence(
     as_json: JsonOption = False,
     at: AtOption = "",
 ) -> None:
-    """List the validators that were reported to the ledger for signing twice.
+    """List the validators that were reported for signing twice.
 
     \b
     Example: p2pledger network fork evidence
@@ -152,7 +154,9 @@ def compare(
     other: Annotated[Path, typer.Argument(metavar="B", help="Another node's folder, or a copy without its key.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Compare the final chains of two nodes: who signed twice, and which trades and holdings differ.
+    """Compare the final chains of two nodes.
+
+    It names the validators that signed twice, and the trades and holdings that differ.
 
     Both chains are checked against the genesis of A, and executed again. Exit code 1 if they have forked.
 

@@ -38,7 +38,7 @@ def holdings(
     node: NodeOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Write a file that proves what an account holds of an asset, to whoever knows the genesis.
+    """Write a file that proves an account's holding of an asset. Anyone who knows the genesis can verify it.
 
     \b
     Examples: p2pledger proof holdings broker-1 CNE100000007@CSDC --out holding.proof
@@ -85,7 +85,9 @@ def record(
     reader: LookOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Show a record that has retired from the state, and prove it to whoever knows the genesis. It needs an index.
+    """Show and prove a record that has retired from the state.
+
+    It needs an index. Anyone who knows the genesis can verify the proof.
 
     \b
     Examples: p2pledger proof record T-1 --out trade.proof

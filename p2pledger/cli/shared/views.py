@@ -47,12 +47,12 @@ if not TYPE_CHECKING:
 
 _T = TypeVar("_T")
 
-WhoArgument = Annotated[str, typer.Argument(metavar="WHO", help="A party's name, or an account in hexadecimal.")]
-ReaderOption = Annotated[
-    str, typer.Option("--as", metavar="NAME", help="The member as which you look; his key must be here.")
+WhoArgument = Annotated[
+    str, typer.Argument(metavar="WHO", help="A party's name, or 12 to 64 hexadecimal digits of an account.")
 ]
+ReaderOption = Annotated[str, typer.Option("--as", metavar="NAME", help="Read as this member, whose key must be here.")]
 LookOption = Annotated[
-    str, typer.Option("--as", metavar="NAME", help="The member as which you look; in a closed network he sees his own.")
+    str, typer.Option("--as", metavar="NAME", help="Read as this member; a closed network shows only its own data.")
 ]
 
 
@@ -61,7 +61,7 @@ AtOption = Annotated[
     typer.Option(
         "--at",
         metavar="HEIGHT|TIME",
-        help="As it was after the block of a height, at a time, or at the end of a day such as 2026-03-02.",
+        help="Read the state at a height, at a time, or at the end of a date such as 2026-03-02.",
     ),
 ]
 

@@ -76,7 +76,7 @@ def example(
 @app.command()
 @list_command
 def terms(word: Annotated[str, typer.Argument(help="Only terms with this word in them.")] = "") -> None:
-    """List the terms that contracts may have, and what each means.
+    """List the contract terms, and their meanings.
 
     \b
     Examples: p2pledger contract terms rate
@@ -163,7 +163,7 @@ def lint(
     node: NodeOption = "",
     reader: LookOption = "",
 ) -> None:
-    """Name the terms that are missing, contradict each other, or surprise. The exit code is 1 if a contract cannot run.
+    """Report missing, contradictory or unusual terms. Exit code 1 if a contract cannot run.
 
     \b
     Example: p2pledger contract lint loans.json
@@ -212,7 +212,9 @@ def lint(
 @app.command()
 @command
 def show(file: FileArgument, as_json: JsonOption = False) -> None:
-    """Print the term sheet of each contract in English and Chinese, its formal terms, and the hash that binds them all.
+    """Print each contract's term sheet in English and Chinese.
+
+    It includes the formal terms, and the hash that binds them.
 
     \b
     Example: p2pledger contract show loans.json

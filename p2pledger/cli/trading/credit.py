@@ -51,7 +51,7 @@ def show(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List the limits and committed positions that a party has or has granted, and how much of them is used.
+    """List a party's limits and committed positions, and their use. It includes those that the party has granted.
 
     \b
     Example: p2pledger market credit show broker-1
@@ -104,7 +104,7 @@ def check(
     as_json: JsonOption = False,
     reader: LookOption = "",
 ) -> None:
-    """Check before a trade whether an account can give an amount at a venue. Exit code 1 if it cannot.
+    """Check before a trade that an account can deliver at a venue. Exit code 1 if it cannot.
 
     \b
     Example: p2pledger market credit check broker-2 CNY@ICBC 10125.50 --venue VENUE-A

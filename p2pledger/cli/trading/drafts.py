@@ -38,7 +38,7 @@ def show(
     node: NodeOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Tell what a draft says, who has signed it, and who is missing.
+    """Show a draft's operations, its signers, and who is missing.
 
     \b
     Example: p2pledger draft show trade.draft

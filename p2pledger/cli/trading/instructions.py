@@ -116,7 +116,7 @@ def instruction_show(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show an instruction: where it stands and why, its moments, who has agreed, its legs.
+    """Show an instruction's status, history, affirmations and legs.
 
     \b
     Example: p2pledger instruction show T-1
@@ -267,7 +267,7 @@ def instruction_list(
 @instruction_app.command("codes")
 @list_command
 def instruction_codes(as_json: JsonOption = False) -> None:
-    """Print the ISO 20022 reason codes that instructions have, and what each means to who reads it.
+    """List the ISO 20022 reason codes, and their meanings.
 
     \b
     Example: p2pledger instruction codes

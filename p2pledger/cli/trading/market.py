@@ -56,7 +56,7 @@ ZoneOption: Final = typer.Option(
 
 SignOption = Annotated[
     list[str] | None,
-    typer.Option("--sign", metavar="NAME", help="Who signs, again for each; whoever has to, if not given."),
+    typer.Option("--sign", metavar="NAME", help="A signer; may be repeated. By default all required signers."),
 ]
 
 
@@ -155,7 +155,7 @@ def send_operation(
     as_json: bool,
     draft: Path | None,
 ) -> None:
-    """Makes the operation, signs it for whoever has to, sends it and tells its end; or leaves it in a draft."""
+    """Build, sign and send an operation and print its outcome, or write it to a draft."""
     import os
     import time
 

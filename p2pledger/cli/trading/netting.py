@@ -199,7 +199,7 @@ def losses(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List the claims on a member, and how much of them was recovered.
+    """List the claims on a member, and the amounts recovered.
 
     \b
     Example: p2pledger netting losses XNET broker-3

@@ -76,7 +76,7 @@ def listed(
     node: NodeOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """List the drafts on the ledger that a party has posted or is asked to sign.
+    """List the drafts that a party has posted or is asked to sign.
 
     \b
     Example: p2pledger draft list broker-2

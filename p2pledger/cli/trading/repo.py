@@ -41,7 +41,7 @@ def listed(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List a member's open repos and pledges, and its margin with each counterparty.
+    """List a party's open repos and pledges, and its margin.
 
     \b
     Example: p2pledger repo list broker-1
@@ -94,7 +94,7 @@ def show(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show one repo or pledge, ended or not: its terms, its repurchase price, and what happens next.
+    """Show a repo's terms, repurchase price and next event. It also shows pledges, and repos that have ended.
 
     \b
     Example: p2pledger repo show ID

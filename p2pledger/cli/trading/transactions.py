@@ -71,7 +71,9 @@ def trade(
     as_json: JsonOption = False,
     draft: DraftOption = None,
 ) -> None:
-    """Delivery versus payment: securities against money in one transaction, signed by both. Both happen or neither.
+    """Settle a trade by delivery versus payment.
+
+    Both parties sign one transaction, in which both legs settle or neither does.
 
     \b
     Example: p2pledger tx trade broker-1 broker-2 CNE100000007@CSDC 100 CNY@ICBC 1050.25
@@ -142,7 +144,7 @@ def finality(
     as_json: JsonOption = False,
     draft: DraftOption = None,
 ) -> None:
-    """Set after how many blocks holders of an asset may rely on a transfer. Signed by its issuer.
+    """Set the confirmations that transfers of an asset need. Signed by its issuer.
 
     \b
     Example: p2pledger tx finality CNE100000007@CSDC 3
