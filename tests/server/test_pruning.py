@@ -304,7 +304,7 @@ def test_a_released_program_reads_an_archive_and_refuses_a_pruned_store(tmp_path
 
     assert said() == ""
     prune_directory(config.directory, 1)
-    assert "has format version 2; this program supports 1" in said()
+    assert "has format version 2; 1 is known here" in said()
 
 
 async def test_a_copied_vote_log_is_noticed_before_state_sync_lets_it_vote(tmp_path: Path) -> None:

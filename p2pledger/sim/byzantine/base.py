@@ -87,7 +87,7 @@ class Villain:
     @property
     def signer(self) -> int:
         signer = self.seats.signer_of(self.keypair.public_key)
-        assert signer is not None, "a villain is a validator"
+        assert signer is not None, "a Byzantine node is a validator"
         return signer
 
     def vote(self, view: int, kind: VoteKind, block: bytes, *, signer: int | None = None) -> Vote:
