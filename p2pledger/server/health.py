@@ -3,7 +3,7 @@
 voting        it has a seat, hears a quorum and has caught up; or it produces blocks by work or stake
 following     it has caught up, and is not meant to vote
 waiting       the network has not admitted it, or has given it no seat
-connecting    it hears too few validators: they are not connected, or have not answered for 15 s
+connecting    it hears from too few validators: they are not connected, or have not answered for 15 s
 catching_up   the others have final blocks that it lacks
 observing     it has a seat, and does not vote: its vote log is lost, or it needs a restart
 stalled       work has waited for half a minute or more, and no block has become final
