@@ -53,13 +53,25 @@ static void instruction_id(const struct p2l_instruct *operation, uint8_t id[32])
     p2l_sha256_tagged("p2pl.ob1", named, sizeof named, id);
 }
 
+/* Whether it may enter after its settlement date. If that day was closed at short notice, Python decides. */
+static int may_be_overdue(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                          const struct p2l_instruction *row)
+{
+    int64_t day = (int64_t)row->settle_day;
+    return dealings->rules_version >= GATE_PAST_SETTLEMENT_DATES && row->origin == ORIGIN_PARTY &&
+           row->counterparty != NULL && p2l_calendar_business_day_from(calendar, day) == day &&
+           (int64_t)dealings->time_ms <= p2l_calendar_expiry_ms(calendar, day);
+}
+
 /* The day and the times of an instruction that is entered now; 0 where that is refused. */
 static int set_day(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
                    struct p2l_instruction *row)
 {
-    int64_t today = p2l_calendar_day_of(calendar, dealings->time_ms), day;
-    if (row->settle_day < row->trade_day || (int64_t)row->settle_day < today ||
-        !p2l_calendar_settlement_day(calendar, (int64_t)row->settle_day, dealings->time_ms, &day))
+    int64_t today = p2l_calendar_day_of(calendar, dealings->time_ms), day = (int64_t)row->settle_day;
+    if (day < today && may_be_overdue(dealings, calendar, row))
+        day = p2l_calendar_business_day_from(calendar, today);
+    if (row->settle_day < row->trade_day || day < today ||
+        !p2l_calendar_settlement_day(calendar, day, dealings->time_ms, &day))
         return 0;
     row->expires_ms = (uint64_t)p2l_calendar_expiry_ms(calendar, day);
     /* With its last leg it is judged again, from that day on. */

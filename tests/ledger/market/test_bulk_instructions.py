@@ -64,6 +64,23 @@ def test_both_sides_of_a_trade_enter_and_match_in_bulk(world: World) -> None:
     assert world.free("bob", BOND) == 1_010
 
 
+@pytest.mark.parametrize("rules_version", [4, NEWEST_RULES])
+def test_an_overdue_trade_enters_and_settles_in_bulk(rules_version: int) -> None:
+    """An import is mostly such trades. The range covers weekends, and both sides of the 20 business days."""
+    world = founded(rules_version=rules_version)
+    world.do(calendar("A"), "operator")
+    world.wait_until(at(TODAY, 12))
+    entered = []
+    for day in range(TODAY - 32, TODAY):
+        sold = instruct("alice", dvp(), "bob", calendar="A", trade_day=day, settle_day=day)
+        outcome = world.outcome([world.signed([sold, affirm(sold, "bob"), settle(sold.id, "alice")], "alice", "bob")])
+        if outcome.receipt(0).succeeded:
+            assert not outcome.told
+            entered.append(day)
+    expected = [day for day in range(TODAY - 28, TODAY) if weekday_of(day) < 5]
+    assert entered == (expected if rules_version > 4 else [])
+
+
 def test_both_sides_may_come_in_one_transaction_that_fails_at_its_end(world: World) -> None:
     """What the core has written of it is taken back: also what it had taken away."""
     waiting = instruct("alice", dvp(), "bob")
