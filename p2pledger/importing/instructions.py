@@ -81,6 +81,8 @@ class Search:
     def __init__(self, market: Market, staging: Staging, progress: Progress) -> None:
         self._market, self._staging, self._progress = market, staging, progress
         self._own = set(market.own)
+        self.blind_day = -1
+        """Trades that settled up to this day may have retired, and no index can show their references."""
 
     async def all(self) -> None:
         counts = self._staging.counts("trades")
@@ -94,18 +96,23 @@ class Search:
         last_day = retirement.until_ms // DAY_MS + 1 if retirement.height else -1
         async with AsyncExitStack() as stack:
             past, done = await self._index(stack), 0
+            if retirement.height and past is None:
+                self.blind_day = retirement.until_ms // DAY_MS
             for page in self._staging.pages("trades", State.NEW, *[State.PRESENT] * (not is_scanned)):
                 for row in page:
                     if row.day <= last_day or not is_scanned:
                         await self._look_up(row, past if row.day <= last_day else None, by_reference=not is_scanned)
                 self._progress("looking up", done := done + len(page), total)
 
-    async def again(self, rows: Iterable[Row]) -> None:
-        """Read the present status of trades that are known to be on the ledger."""
+    async def again(self, rows: Iterable[Row], count: int = 0) -> None:
+        """Read the present status of trades that are on the ledger. If their ``count`` is large, a scan is faster."""
+        if count > _PAGE and self._market.reads_all and not (await retirement_of(self._market.client)).height:
+            if await self._scan(count // _LOOKUPS_A_PAGE):
+                return
         async with AsyncExitStack() as stack:
             past = await self._index(stack)
             for row in rows:
-                await self._look_up(row, past, by_reference=False)
+                await self._look_up(row, past, by_reference=True)
 
     async def _index(self, stack: AsyncExitStack) -> Questions | None:
         """Open an index, if records have retired and a node has one."""
@@ -127,7 +134,7 @@ class Search:
                 found = InstructionRow.decode(data)
                 if not (row := self._staging.find("trades", reference_salt(found.reference))):
                     continue
-                if row.state not in (State.NEW, State.PRESENT):
+                if row.state not in (State.NEW, State.PRESENT, State.ENTERED):
                     continue
                 trade = Trade(*row.data)
                 if identifier == trade.id and found.legs_digest == trade.instruct().digest:

@@ -159,7 +159,7 @@ class _Reader:
                 cause = f"cell {stray[0] + 1} has no name in the header"
                 self._staging.problem(source, line, "", cause + ". Is a comma not in quotes?" * is_csv)
             elif is_csv and len(row) < width:
-                self._staging.problem(source, line, "", f"it has {len(row)} cells, and the header has {width}")
+                self._staging.problem(source, line, "", f"the row ends after cell {len(row)} of {width}")
             else:
                 cells = ["" if at is None or at >= len(row) else row[at] for at in places]
                 for column, cell in zip(columns, cells, strict=True):

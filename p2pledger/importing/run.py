@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
@@ -92,6 +92,7 @@ class _Run:
             hint = "Put the key file of a registered party into keys/"
             raise InvalidInput("no party's keys are here", where=str(market.remote.directory), hint=hint, code="no_key")
         self._progress("checking", 0, 0)
+        await self._sender.load()  # Before the rows are looked up: a draft completed in between is not posted again.
         for table in (self._standing, holdings, trades):
             await table.check()
         self._accounts = {account for account, _ in (*holdings.stated(*_STATED), *trades.positions)}
@@ -107,12 +108,11 @@ class _Run:
         opening = Counter({place: sum(units) for place, units in held.items()})
         opening.subtract(await trades.moved())
 
-        await self._sender.load()
         for table in (self._standing, holdings, trades):
             await table.enter(self._sender)
         return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
 
-    async def _steady(self, read_trades: Callable[[], Any]) -> dict[Position, tuple[int, int]]:
+    async def _steady(self, read_trades: Callable[[], Awaitable[None]]) -> dict[Position, tuple[int, int]]:
         """Return holdings that fit the statuses of the trades: the ledger may settle some while they are read."""
         held = await self._market.holdings(self._accounts)
         for _ in range(_ATTEMPTS):

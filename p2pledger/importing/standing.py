@@ -86,7 +86,7 @@ class Standing:
         sponsor = await self._sponsor(sponsor_name, roles)
         key = None if public_key else self._key(name)
         policy, salt = Policy.of(key.public_key if key else bytes.fromhex(public_key)), salt_of("party", skeleton(name))
-        opener = sponsor if market.keys_of(sponsor) else market.own[0]
+        opener = market.own[0]
         account = account_opened(opener, salt, policy.values())
         numbers = tuple(sorted(RoleNumber[role.name] for role in roles))
         registration = RegisterParty(sponsor, account, name, lei, country, numbers)

@@ -72,6 +72,10 @@ class Trades:
         if trade.trade_day < market.horizon_day:
             first = day_text(market.horizon_day)
             raise BadCell("trade_date", f"the ledger cannot tell whether it had a trade from before {first}")
+        if trade.settle_day <= self.search.blind_day:
+            raise BadCell(
+                "settlement_date", "trades of that day have retired; it takes an index to rule out a duplicate"
+            )
         if trade.trade_day > today + 1:  # Somewhere it is tomorrow already.
             raise BadCell("trade_date", f"{day_text(trade.trade_day)} is in the future")
         if day < today and calendar.is_business_day(day):
@@ -202,8 +206,12 @@ class Trades:
 
     async def refresh(self) -> None:
         """Read the status of the pending trades that the ledger may have settled meanwhile."""
-        pages = self._staging.with_status(PENDING)
-        await self.search.again(row for page in pages for row, _, _ in page if row.day <= self._today + 1)
+
+        def rows() -> Iterator[Row]:
+            pages = self._staging.with_status(PENDING)
+            return (row for page in pages for row, _, _ in page if row.day <= self._today + 1)
+
+        await self.search.again(rows(), sum(1 for _ in rows()))
 
     async def moved(self) -> Counter[Position]:
         """Return the net change of each holding by the trades, and parts of trades, that have settled."""

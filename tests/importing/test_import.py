@@ -1,0 +1,290 @@
+"""Imports into running clusters: each row enters once, whatever happens to the files, the process or the keys."""
+
+import asyncio
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections import Counter
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from p2pledger import KeyFile, Keypair, sync
+from p2pledger.cli.app import app
+from p2pledger.importing import Counts, Report, import_market_sync, write_sample
+from p2pledger.primitives.errors import InvalidInput
+
+pytestmark = pytest.mark.slow
+
+BOND = "XS9900000019"
+TODAY = datetime.now(UTC).date()
+HEADERS = {
+    "parties": "name;roles;country;public_key",
+    "instruments": "instrument;register;name",
+    "holdings": "party;instrument;quantity",
+    "trades": "reference;seller;buyer;quantity;amount;instrument;currency;trade_date;settlement_date;calendar",
+}
+ANN, BO = "Aspen, Birch & Co.", "青桐/基金"
+MARKET = {
+    "parties": [f"{ANN};investor;GB;", f"{BO};investor;CN;"],
+    "instruments": [f"{BOND};CCDC;Bond"],
+    "holdings": [f"{ANN};{BOND};100", f"{BO};CNY;500.00"],
+}
+
+
+def trade(reference, seller=ANN, buyer=BO, quantity=10, amount="50.00", days=0, calendar="", code=BOND) -> str:
+    dates = TODAY + timedelta(min(days, 0)), TODAY + timedelta(days)
+    return ";".join(map(str, (reference, seller, buyer, quantity, amount, code, "CNY", *dates, calendar)))
+
+
+class Desk:
+    def __init__(self, cluster: sync.Cluster, folder: Path) -> None:
+        self.cluster, self.folder = cluster, folder
+
+    def run(self, *, dry_run: bool = False, **tables: list[str]) -> Report:
+        paths = []
+        for table, rows in (MARKET | tables).items():
+            paths.append(self.folder / f"{table}.csv")
+            paths[-1].write_text("\n".join([HEADERS[table], *rows]), encoding="utf-8")
+        return import_market_sync(paths, self.cluster.directory, dry_run=dry_run)
+
+    def ledger(self, *keys: Keypair) -> sync.Ledger:
+        return sync.connect(self.cluster.directory, keys=keys)
+
+    def holdings(self, who: str) -> tuple[Decimal, ...]:
+        with self.ledger() as ledger:
+            held = ledger.holdings(who)
+        return held.get(f"{BOND}@CCDC", 0), held.get("CNY@ICBC", 0)
+
+    def transactions(self) -> int:
+        with self.ledger() as ledger:
+            return ledger.portal.call(ledger.inner.client.status).transactions_final
+
+
+def started(folder: Path, **options) -> sync.Cluster:
+    return sync.Cluster(1, seed=7, directory=folder / "cluster", brokers=2, processes=False, **options)
+
+
+@pytest.fixture
+def desk(tmp_path: Path) -> Iterator[Desk]:
+    with started(tmp_path) as cluster:
+        yield Desk(cluster, tmp_path)
+
+
+def places(report: Report) -> list[tuple[str, int, str]]:
+    return [(Path(each.file).stem, each.row, each.column) for each in report.problems]
+
+
+def test_rows_enter_once_however_the_files_are_reordered_and_extended(desk: Desk) -> None:
+    # The first trade sells what the second buys, and the third is free of payment.
+    trades = [trade("1", BO, ANN, 4, "20.50"), trade("2"), trade("3", amount=0, days=-3), trade("4", days=9)]
+    before = desk.transactions()
+    assert desk.run(trades=trades, dry_run=True).check().tables["trades"] == Counts(new=4)
+    assert desk.transactions() == before
+    assert not list(desk.cluster.directory.glob("keys/Aspen*"))
+
+    report = desk.run(trades=trades)
+    assert report.is_complete
+    assert (report.trades, report.reconciled) == ({"settled": 3, "pending": 1, "cancelled": 0}, 4)
+    assert (desk.holdings(ANN), desk.holdings(BO)) == ((84, Decimal("29.50")), (16, Decimal("470.50")))
+
+    before = desk.transactions()
+    again = desk.run(trades=[row.replace("2;", "002;", 1) if row[0] == "2" else row for row in reversed(trades)])
+    assert again.is_complete
+    assert [each.present for each in again.tables.values()] == [2, 1, 2, 4]
+    assert desk.transactions() == before
+
+    assert desk.run(trades=[trade("5"), *trades]).check().tables["trades"] == Counts(new=1, present=4)
+    only_trades = desk.run(parties=[], instruments=[], holdings=[], trades=[trade("5"), trade("6")])
+    assert (only_trades.is_complete, only_trades.reconciled) == (True, 4)
+
+    with desk.ledger() as ledger:  # The new parties' keys are in the directory.
+        ledger.trade(BO, ANN, f"{BOND}@CCDC", 1, price="0.01 CNY@ICBC").check()
+    broken = desk.run(trades=[*trades, trade("5"), trade("6")])
+    assert (len(broken.breaks), broken.ok) == (4, False)
+    assert str(broken.breaks[1]) == f"{ANN} holds 65 {BOND}@CCDC, but the files lead to 64"
+
+
+def test_every_bad_row_is_named_and_nothing_is_sent(desk: Desk) -> None:
+    before = desk.transactions()
+    report = desk.run(
+        parties=[
+            *MARKET["parties"],
+            "Cedar;broker;GB;",
+            "Broker 1;investor;GB;",
+            "Elm;trader;GB;",
+            "Fir;investor;UK1;",
+        ],
+        instruments=[*MARKET["instruments"], "XS9900000010;CCDC;Typo", "EUR;NONE;Euro"],
+        holdings=[
+            *MARKET["holdings"],
+            f"{BO};CNY@ICBC;1",
+            "broker-1;CNY;5",
+            f"{ANN};CNY;0.001",
+            f"{ANN};CND100000017;1",
+        ],
+        trades=[
+            *(trade("a"), trade("A"), trade("b", "Nobody"), trade("c", BO), trade("d", quantity=-1)),
+            *(trade("e", days=-40), trade("f", calendar="X"), trade("its seller has a bad row", "Cedar")),
+        ],
+    )
+    assert places(report) == [
+        *(("parties", row, column) for row, column in enumerate(["lei", "name", "roles", "country"], 4)),
+        *(("instruments", 3, "instrument"), ("instruments", 4, "register")),
+        *(
+            ("holdings", at, column)
+            for at, column in enumerate(["instrument", "quantity", "quantity", "instrument"], 4)
+        ),
+        *(("trades", 3, "reference"), ("trades", 4, "seller"), ("trades", 5, "buyer"), ("trades", 6, "quantity")),
+        *(("trades", 7, "settlement_date"), ("trades", 8, "calendar")),
+    ]
+    short = desk.run(trades=[trade("1", quantity=95), trade("2"), trade("3", quantity=1, amount="450.01")])
+    assert places(short) == [("trades", 3, "quantity"), ("trades", 4, "amount")]
+    with pytest.raises(InvalidInput, match=f"needs 10 {BOND}@CCDC, and would have 5"):
+        short.check()
+    assert desk.transactions() == before
+
+
+@pytest.mark.parametrize("scans", [True, False], ids=["by a scan", "one by one"])
+def test_a_row_that_was_edited_after_its_import_is_refused(desk: Desk, monkeypatch, scans: bool) -> None:
+    desk.run(trades=[trade(number) for number in "1234"]).check()
+    if not scans:  # The ledger then has too many instructions for so small a file.
+        monkeypatch.setattr("p2pledger.importing.instructions._PAGE", 1)
+    report = desk.run(
+        parties=[f"{ANN};investor;IE;", MARKET["parties"][1]],
+        instruments=[f"{BOND};CCDC;Bond"],
+        holdings=[f"{BO};CNY;501"],
+    )
+    assert places(report) == [("parties", 2, "country"), ("holdings", 2, "quantity")]
+    report = desk.run(trades=[trade("1", amount=51), trade("2", "broker-1"), trade("3", days=1), trade("4")])
+    assert places(report) == [("trades", 2, "amount"), ("trades", 3, "seller"), ("trades", 4, "settlement_date")]
+    assert "trade 1 is on the ledger with the amount 50.00 CNY@ICBC" in report.problems[0].cause
+
+
+def test_rows_that_others_must_sign_become_drafts(desk: Desk) -> None:
+    key, bank = Keypair.from_seed(bytes(32)), desk.cluster.directory / "keys/ICBC.json"
+    bank_key = KeyFile.load(bank).keypair
+    bank.unlink()
+    parties = [MARKET["parties"][0], f"{BO};investor;CN;{key.public_key.hex()}"]
+
+    def run(*trades: str) -> Report:
+        return desk.run(parties=parties, trades=list(trades) or [trade("1"), trade("2")])
+
+    def sign(draft: str) -> None:
+        with desk.ledger(key, bank_key) as ledger:
+            accounts = ledger.posted(draft).line.missing
+            assert ledger.sign_posted(draft, by=accounts[0].hex()).status == "executed"
+
+    first = run().check()
+    assert (first.tables["parties"], first.tables["trades"]) == (Counts(new=1, drafted=1), Counts(waiting=2))
+    assert (list(first.drafts.values()), first.is_complete) == ([(BO,)], False)
+    assert run().drafts == first.drafts
+    sign(*first.drafts)
+
+    second = run().check()
+    assert list(second.drafts.values()) == [("ICBC",), (BO,), (BO,)]
+    cash, one, two = second.drafts
+    edited = run(trade("1"), trade("2", quantity=7)).check()
+    assert list(edited.drafts)[:2] == [cash, one]
+    with desk.ledger(key) as ledger:
+        assert ledger.posted(two).status == "declined"
+        ledger.decline(list(edited.drafts)[2], by=BO, reason="not our trade")
+    sign(cash)
+    sign(one)
+    last = run(trade("1"), trade("2", quantity=7))
+    assert [each.cause for each in last.problems] == [f"{BO} declined its draft: not our trade"]
+    assert (last.trades["settled"], last.breaks, desk.holdings(BO)) == (1, (), (10, 450))
+    assert run(trade("1")).is_complete
+
+
+@pytest.mark.parametrize("index", [False, True], ids=["without an index", "with an index"])
+def test_retired_rows_do_not_enter_again(tmp_path: Path, index: bool) -> None:
+    with started(tmp_path, index=index, overrides={"retention_days": 1, "duplicate_window_days": 5}) as cluster:
+        desk = Desk(cluster, tmp_path)
+
+        def advance(days: int) -> None:
+            cluster.advance(timedelta(days))
+            with desk.ledger() as ledger:
+                for _ in range(3):
+                    ledger.transfer("broker-1", "broker-2", "CNY@ICBC", 1).check()
+                assert not ledger.portal.call(ledger.inner.client.instructions).statement.lines
+
+        desk.run(trades=[trade("1")]).check()
+        advance(3)
+        assert desk.run(trades=[trade("1")]).check().tables["trades"] == Counts(present=1)
+        edited = desk.run(trades=[trade("1", quantity=11)])
+        assert (places(edited), bool(edited.breaks)) == (([("trades", 2, "quantity")], False) if index else ([], True))
+        other_seller = desk.run(trades=[trade("1", "broker-1")])
+        assert places(other_seller) == [("trades", 2, "seller" if index else "settlement_date")]
+        advance(9)
+        assert places(desk.run(trades=[trade("1")])) == ([] if index else [("trades", 2, "trade_date")])
+        assert desk.holdings(BO) == (10, 450)
+
+
+def test_a_network_with_fees_and_a_calendar_from_asyncio(tmp_path: Path) -> None:
+    with started(tmp_path, profile="public", engine="simplex") as cluster:
+        desk = Desk(cluster, tmp_path)
+        with desk.ledger() as ledger:
+            hours = {"opening_minute": "00:00", "cut_off_minute": "24:00", "settlement_minute": "00:00"}
+            ledger.do(
+                "set_calendar", by="CCDC", name="X", zone="UTC", late="refuse", weekend="", holidays="", **hours
+            ).check()
+        report = asyncio.run(asyncio.to_thread(desk.run, trades=[trade("1"), trade("2", days=3, calendar="X")]))
+        assert (report.is_complete, report.trades) == (True, {"settled": 1, "pending": 1, "cancelled": 0})
+
+
+def test_the_command_prints_problems_and_breaks_with_their_exit_codes(desk: Desk) -> None:
+    def command(*more: str) -> tuple[int, str]:
+        files = [str(path) for path in sorted(desk.folder.glob("*.csv"))]
+        done = CliRunner().invoke(app, ["import", *files, "-d", str(desk.cluster.directory), *more])
+        return done.exit_code, done.stdout
+
+    desk.run(trades=[trade("1"), trade("2", "broker1")])
+    cause = "there is no party 'broker1'. Did you mean broker-1?"
+    assert command("--dry-run") == (2, f"{desk.folder}/trades.csv, row 3, column seller: {cause}\n")
+    desk.run(trades=[trade("1")]).check()
+    assert command()[0] == 0
+    (desk.folder / "trades.csv").unlink()
+    code, printed = command("--json")
+    assert code == 1
+    assert {"party": BO, "asset": "CNY@ICBC", "expected": "500.00", "actual": "450.00"} in json.loads(printed)["breaks"]
+
+
+def test_an_import_that_is_killed_three_times_enters_each_trade_once(desk: Desk) -> None:
+    count, files = 4_000, desk.folder / "sample"
+    write_sample(files, count)
+    command = [sys.executable, "-m", "p2pledger", "import", files, "-d", desk.cluster.directory, "--json"]
+
+    def on_ledger() -> Counter[str]:
+        found, after = Counter[str](), b""
+        with desk.ledger() as ledger:
+            while True:
+                ask = lambda after=after: ledger.inner.client.instructions(after=after, limit=500)  # noqa: E731
+                page = ledger.portal.call(ask).statement
+                found.update(line.reference for line in page.lines)
+                if not (after := page.next):
+                    return found
+
+    for _ in range(3):
+        before = desk.transactions()
+        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+            assert any(line.startswith("trades: 0 of") for line in process.stderr)
+            with desk.ledger() as ledger:  # Wait until a page is partly final, and partly on its way.
+                while ledger.portal.call(ledger.inner.client.status).transactions_final < before + 300:
+                    assert process.poll() is None
+                    time.sleep(0.01)
+            os.kill(process.pid, signal.SIGKILL)
+        assert process.returncode == -signal.SIGKILL
+    last = subprocess.run(command, capture_output=True, text=True, check=True)
+    report = json.loads(last.stdout)
+    trades = report["tables"]["trades"]
+    assert (report["is_complete"], report["reconciled"], trades["new"] + trades["present"]) == (True, 120, count)
+    assert 0 < trades["new"] < count
+    assert on_ledger() == {f"T-{number:04}": 1 for number in range(1, count + 1)}

@@ -1,0 +1,167 @@
+"""Files as people save them give the same rows, or a problem that names the place and the cause."""
+
+import re
+import zipfile
+from datetime import date, datetime
+from pathlib import Path
+
+import pytest
+from openpyxl import Workbook
+
+from p2pledger.importing import Format, Problem, read_rows, write_sample, write_template
+from p2pledger.primitives.errors import InvalidInput
+
+HEADER = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency"
+PLAIN = f"""{HEADER}
+T-1,2026-02-01,2026-02-03,青桐证券,Alder,XS9900000019,1500,1234.5,CNY
+T-2,2026-02-25,2026-02-27,Alder,青桐证券,XS9900000019,20,99.25,CNY
+"""
+SEMICOLONS = PLAIN.replace(",", ";")
+ROWS = [
+    ("trades", dict(zip([*HEADER.split(","), "calendar"], [*line.split(","), ""], strict=True)))
+    for line in PLAIN.splitlines()[1:]
+]
+
+
+def dates(pattern: str, text: str = SEMICOLONS) -> str:
+    return re.sub(r"\d{4}-\d\d-\d\d", lambda found: date.fromisoformat(found[0]).strftime(pattern), text)
+
+
+def read(folder: Path, content: str | bytes, **format) -> list:
+    path = folder / "t.csv"
+    path.write_bytes(content.encode() if isinstance(content, str) else content)
+    return list(read_rows(path, Format(**format)))
+
+
+def problems(found: list) -> list[tuple[int, str, str]]:
+    return [(each.row, each.column, each.cause) for each in found if isinstance(each, Problem)]
+
+
+SAVED = {
+    "plain": PLAIN,
+    "decimal commas": SEMICOLONS.replace(".", ",").replace("1234", "1.234").replace("1500", "1.500"),
+    "thousands": PLAIN.replace("1234.5", '"1,234.50"').replace("1500", '"1,500"'),
+    "title rows": "Trades, February\r\n\r\n" + PLAIN.replace("trade_date", "Trade Date").replace("\n", "\r\n"),
+    "day first": dates("%d.%m.%Y"),
+    "month first": dates("%m/%d/%Y 00:00"),
+    "month names": dates("%d-%b-%Y"),
+    "Chinese dates": dates("%Y年%m月%d日"),
+    "UTF-16": PLAIN.replace(",", "\t").encode("utf-16"),
+    "small letters": PLAIN.replace("XS", "xs").replace("CNY", "cny"),
+}
+
+
+@pytest.mark.parametrize("form", SAVED)
+def test_the_same_rows_however_they_are_saved(tmp_path: Path, form: str) -> None:
+    assert read(tmp_path, SAVED[form]) == ROWS
+
+
+ONE_ROW = SEMICOLONS.rsplit("T-2", 1)[0]
+
+
+@pytest.mark.parametrize(
+    ("content", "problem", "format", "cells"),
+    [
+        (ONE_ROW.replace("1234.5", "1.234"), "1.234 may mean 1.234 or 1234", {"decimal": ","}, {"amount": "1234"}),
+        (ONE_ROW.replace("1234.5", "1,234"), "1,234 may mean 1234 or 1.234", {"decimal": ","}, {"amount": "1.234"}),
+        (dates("%d/%m/%Y", ONE_ROW), "01/02/2026 may mean 2026-02-01 or 2026-01-02", {"dates": "dmy"}, {}),
+        (ONE_ROW.encode("gb18030"), "--encoding gb18030", {"encoding": "gb18030"}, {}),
+        (ONE_ROW.replace("\n", ";Remark\n"), "trades have no such column", {"ignore": ["remark"]}, {}),
+    ],
+    ids=["point", "comma", "date", "encoding", "column"],
+)
+def test_what_is_in_doubt_is_refused_until_the_user_decides(tmp_path: Path, content, problem, format, cells) -> None:
+    assert problem in problems(read(tmp_path, content))[0][2]
+    assert read(tmp_path, content, **format) == [("trades", ROWS[0][1] | cells)]
+
+
+def test_every_bad_cell_is_named(tmp_path: Path) -> None:
+    rows = [
+        "T-3;46054;2026-02-30;#N/A;;XS9900000019;1.2E+11;7,5;CNY",
+        "T-4;2026-02-01",
+        "1.23E+15;2026-02-01;2026-02-03;A;B;XS9900000019;1;1;CNY",
+        "T-5;2026-02-01;2026-02-03;A;B;XS9900000019;1;1;CNY;more",
+    ]
+    found = problems(read(tmp_path, SEMICOLONS + "\n".join(rows)))
+    assert [(row, column, cause.split(". ")[0]) for row, column, cause in found] == [
+        (4, "trade_date", "'46054' is no date with a year of four digits, such as 2026-03-02"),
+        (4, "settlement_date", "'2026-02-30' is no date with a year of four digits, such as 2026-03-02"),
+        (4, "seller", "it is the spreadsheet's error #N/A"),
+        (4, "buyer", "it is empty"),
+        (4, "quantity", "it is 1.2E+11, rounded by a spreadsheet"),
+        (4, "amount", "it is '7,5', but this table has a decimal point"),
+        (5, "", "the row ends after cell 2 of 9"),
+        (6, "reference", "it is 1.23E+15, rounded by a spreadsheet"),
+        (7, "", "cell 10 has no name in the header"),
+    ]
+
+
+def workbook(path: Path, *rows: list) -> Path:
+    book = Workbook()
+    for row in (["Opening"], [], HEADER.split(","), *rows):
+        book.active.append(row)
+    book.create_sheet("empty")
+    book.save(path)
+    return path
+
+
+def rewritten(path: Path, old: bytes, new: bytes) -> Path:
+    with zipfile.ZipFile(path) as archive:
+        parts = {name: archive.read(name) for name in archive.namelist()}
+    assert old in parts["xl/worksheets/sheet1.xml"]
+    with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as archive:
+        for name, data in parts.items():
+            archive.writestr(name, data.replace(old, new) if name.endswith("sheet1.xml") else data)
+    return path
+
+
+def test_a_workbook_has_floats_dates_formulas_and_numbers_as_text(tmp_path: Path) -> None:
+    first = ["T-1", date(2026, 2, 1), 20260203, "青桐证券", "Alder", "XS9900000019", 1500.0, "=G4*0.823", "CNY"]
+    noon = datetime.fromisoformat("2026-02-25T12:00")
+    second = ["T-2", noon, "27.02.2026", "Alder", "青桐证券", "XS9900000019", "20", 99.25000000000001, "CNY"]
+    path = workbook(tmp_path / "t.xlsx", first, second)
+    [(row, column, cause)] = problems(list(read_rows(path)))
+    assert (row, column) == (4, "amount")
+    assert "formula without a stored result" in cause
+    with zipfile.ZipFile(path) as archive:
+        empty = re.search(rb"</f><v( ?/>|></v>)", archive.read("xl/worksheets/sheet1.xml"))[0]
+    assert list(read_rows(rewritten(path, empty, b"</f><v>1234.4999999999998</v>"))) == ROWS
+
+
+def test_what_a_spreadsheet_has_spoilt_is_refused(tmp_path: Path) -> None:
+    row = [date(2026, 3, 1), date(2026, 2, 1), 46056, "A", True, "XS9900000019", 10**16, 12345678901234.56, "CNY"]
+    found = problems(list(read_rows(workbook(tmp_path / "t.xlsx", row))))
+    assert [column for _, column, _ in found] == ["reference", "settlement_date", "buyer", "quantity", "amount"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "cause"),
+    [
+        (b"<sheetData>", b"<sheetData>" + b" " * 5_000_000, "more than 100 times its size"),
+        (b"<worksheet", b'<!DOCTYPE w [<!ENTITY a "b">]><worksheet', "EntitiesForbidden"),
+        (b'<row r="3"', b'<row r="3000000000"', "more than 1,048,576 rows"),
+        (b"</sheetData>", b"", "cannot be read as an xlsx workbook"),
+    ],
+    ids=["zip bomb", "entity", "row number", "damaged"],
+)
+def test_a_bad_workbook_is_a_problem(tmp_path: Path, old: bytes, new: bytes, cause: str) -> None:
+    [problem] = read_rows(rewritten(workbook(tmp_path / "t.xlsx"), old, new))
+    assert cause in problem.cause
+
+
+def test_a_missing_extra_is_named(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("p2pledger.importing.workbook.find_spec", lambda name: None)
+    with pytest.raises(InvalidInput, match=r"pip install '.\[xlsx\]'"):
+        list(read_rows(workbook(tmp_path / "t.xlsx")))
+
+
+def test_both_samples_have_the_same_rows_and_templates_have_none(tmp_path: Path) -> None:
+    for name in ("sample", "sample.xlsx"):
+        write_sample(tmp_path / name, 20)
+        write_template(tmp_path / f"empty {name}")
+        assert list(read_rows(tmp_path / f"empty {name}")) == []
+        with pytest.raises(InvalidInput, match="exists"):
+            write_template(tmp_path / name)
+    rows = list(read_rows(tmp_path / "sample"))
+    assert rows == list(read_rows(tmp_path / "sample.xlsx"))
+    assert len(rows) == 20 + 5 + 120 + 20
