@@ -34,7 +34,7 @@ from p2pledger.iso20022.grammar import (
 )
 
 _FALSE: Final = "false 0"
-_NO_LINKS: Final = "the ledger does not link instructions, but 'p2pledger market instruct' takes several legs"
+_NO_LINKS: Final = "the ledger does not link instructions, but 'p2pledger instruction enter' takes several legs"
 _NO_EXCHANGE: Final = "the ledger exchanges no currency"
 _BOOK_ENTRY: Final = "the ledger settles by book entry only"
 _PROPRIETARY: Final = "the meaning of a proprietary code is unknown"

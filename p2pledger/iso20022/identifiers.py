@@ -61,7 +61,7 @@ class Identifiers:
         registers = {translated(self.settings.registers, each) or each for each in places}
         if len(registers) > 1:
             what = f"it names two depositories: {' and '.join(sorted(registers))}"
-            hint = f"If they are one, say so in [registers] of {SETTINGS_FILE}; else use 'p2pledger market cross' first"
+            hint = f"If they are one, say so in [registers] of {SETTINGS_FILE}; else use 'asset link cross' first"
             raise Rejected(what, hint=hint, code="DEPT")
         security = self._asset(isin, places[0] if places else "", "DSEC", "DEPT")
         face = self.settings.face_values.get(isin) if request.is_face_amount else Decimal(1)

@@ -16,6 +16,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.notation.operations import NAMES, Names, operation_of
 from p2pledger.primitives.responses.queries import ViewAnswer
+from p2pledger.reports.names import find_party
 from tests.ledger.market import test_view_pages
 from tests.ledger.market.market_world import BOND, account
 from tests.ledger.market.netting.house import house
@@ -114,6 +115,13 @@ def test_an_account_needs_twelve_digits_and_no_name_can_capture_them() -> None:
         made(node, "transfer", target=digits[:11], **gift)
     with pytest.raises(InvalidInput, match="names several accounts"):
         made(node, "transfer", replace(PARTIES, accounts={"alice": ALICE, digits: ALICE}), target=digits, **gift)
+
+
+def test_reports_find_a_party_by_a_prefix() -> None:
+    books = crowded()[0].world.books
+    assert {find_party(books, BOB.hex()[:digits]) for digits in (12, 17, 64)} == {BOB}
+    with pytest.raises(InvalidInput, match="there is no party"):
+        find_party(books, BOB.hex()[:11])
 
 
 def test_a_node_key_is_named_by_a_prefix() -> None:

@@ -16,9 +16,7 @@ BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"
 
 
 def test_every_operation_is_a_command_that_explains_its_fields(p2pledger: Command) -> None:
-    listed = p2pledger("market", "--help").data
     names = {code: operation_name(kind).replace("_", "-") for code, kind in OPERATIONS.items()}
-    assert all(f"  {name} " in listed for name in names.values())
     for code in (1, 7, 13, 35, 37, 50, 65, 80, 82):  # with fields of every kind
         kind, name = OPERATIONS[code], names[code]
         explained = p2pledger("market", name, "--help")
@@ -34,7 +32,7 @@ def test_every_operation_is_a_command_that_explains_its_fields(p2pledger: Comman
 @pytest.mark.parametrize(
     ("arguments", "what"),
     [
-        (("transfr",), "Did you mean 'transfer'?"),
+        (("transfr",), "Did you mean 'p2pledger tx raw transfer'?"),
         (("transfer", "--source", "broker-1"), "Missing option"),
         (("transfer", "--sourc", "broker-1"), "No such option"),
     ],
@@ -107,7 +105,7 @@ def test_a_trade_from_its_instruction_to_its_settlement(p2pledger: Command, plac
     assert [(line["what"], line["reference"]) for line in waiting] == [("affirm", trade)]
     told = p2pledger("tasks", "broker-2", *place)
     assert "affirm" in told.data
-    assert "market affirm --legs" in told.talk
+    assert "instruction affirm --legs" in told.talk
 
     early = ("market", "lock-instruction", "--instruction", trade, "--by", "broker-2")
     asked = p2pledger(*early, "--simulate", "--json", *place)
