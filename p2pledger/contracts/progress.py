@@ -74,5 +74,12 @@ def remaining(
     terms: Terms, observed: Observed, is_open: BusinessDays | None, rules_version: int, state: State, progress: bytes
 ) -> list[Event]:
     """Return the pending events of a contract on the ledger. InvalidInput if a value is unknown."""
+    return pending(terms, observed, is_open, rules_version, state, progress).project(state)
+
+
+def pending(
+    terms: Terms, observed: Observed, is_open: BusinessDays | None, rules_version: int, state: State, progress: bytes
+) -> Contract:
+    """Return a contract on the ledger, with exactly its pending events after ``state``."""
     build = partial(contract_of, terms, observed, 0, is_open, rules_version)
-    return (resume(build, state, progress) if progress else build()).project(state)
+    return resume(build, state, progress) if progress else build()

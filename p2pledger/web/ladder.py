@@ -1,4 +1,4 @@
-"""The cash ladder: what money a party has, what comes in and goes out on each day, and what is left after it."""
+"""The cash ladder: a party's opening balance, and its receipts, payments and closing balance on each day."""
 
 from __future__ import annotations
 
@@ -21,10 +21,20 @@ __all__ = ["RESOURCES"]
 
 
 @dataclass(frozen=True, slots=True)
+class RungPart:
+    """The net flow of one source on one day. The balance includes it if it ``is_counted``."""
+
+    source: str
+    is_counted: bool
+    amount: int
+
+
+@dataclass(frozen=True, slots=True)
 class Rung:
-    """One day. What is overdue counts today. ``unmatched`` is the net of trades that are not matched yet and of
-    obligations owed to the party, and no part of ``balance``. ``sources``: instruction, netting, repo, contract,
-    income, penalty or obligation."""
+    """One day. Overdue amounts count today. ``unmatched`` is the net of the uncertain flows, which ``balance`` leaves
+    out: unmatched trades, overdue income, obligations and queued payments owed to the party, and calls for cover.
+    ``sources``: instruction, committed, netting, repo, contract, margin, income, market_claim, issuer, payment,
+    penalty or obligation. ``parts`` has the net of each source."""
 
     day: int
     incoming: int
@@ -32,11 +42,12 @@ class Rung:
     balance: int
     unmatched: int
     sources: tuple[str, ...]
+    parts: tuple[RungPart, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Ladder:
-    """``opening``: what is free, and what is set aside for the instructions in ``days``."""
+    """The ladder of one money. ``opening`` is the free balance plus the money locked for instructions."""
 
     asset: bytes
     decimals: int
@@ -46,23 +57,24 @@ class Ladder:
 
 @dataclass(frozen=True, slots=True)
 class Ladders:
-    """One ladder for each money. ``left_out``: contracts whose payments depend on a value that nobody knows yet."""
+    """One ladder for each money. Payments that depend on an unpublished value are left out: ``left_out`` lists their
+    contracts, and ``left_out_bonds`` their bonds."""
 
     lines: tuple[Ladder, ...]
     left_out: tuple[bytes, ...]
+    left_out_bonds: tuple[bytes, ...] = ()
 
 
 def ladder(look: Look, who: Account, days: Annotated[int, within(1, 36_500)] = 90) -> Ladders:
-    """The cash ladder of a party for so many days: from its open instructions, netted cash, repos, contracts, income,
-    unpaid penalties and obligations."""
+    """The cash ladder of a party for the given number of days."""
     accounts = set(look.read.accounts_for("the cash ladder of", who))
     calendar = calendar_of(look.read.version)
     flows: list[CashFlow] = []
-    left_out: list[bytes] = []
+    left_out: dict[str, list[bytes]] = {"contract": [], "bond": []}
     for feature in FEATURES:
         for each in () if isinstance(feature.cash_ladder, NotApplicable) else feature.cash_ladder(look.read, accounts):
             if isinstance(each, UnknownFlows):
-                left_out.append(each.reference)
+                left_out[each.kind].append(each.reference)
             else:
                 flows.append(each)
     opening = Counter[bytes]()
@@ -80,7 +92,7 @@ def ladder(look: Look, who: Account, days: Annotated[int, within(1, 36_500)] = 9
         for asset in sorted({*opening, *by_asset})
         if look.asset(asset).kind is AssetKind.MONEY
     ]
-    return Ladders(tuple(lines), tuple(left_out))
+    return Ladders(tuple(lines), tuple(left_out["contract"]), tuple(left_out["bond"]))
 
 
 def _rungs(balance: int, flows: list[CashFlow], today: int) -> Iterator[Rung]:
@@ -90,7 +102,11 @@ def _rungs(balance: int, flows: list[CashFlow], today: int) -> Iterator[Rung]:
         outgoing = -sum(flow.amount for flow in those if flow.is_agreed and flow.amount < 0)
         unmatched = sum(flow.amount for flow in those if not flow.is_agreed)
         balance += incoming - outgoing
-        yield Rung(day, incoming, outgoing, balance, unmatched, tuple(sorted({flow.source for flow in those})))
+        nets = Counter[tuple[str, bool]]()
+        for flow in those:
+            nets[flow.source, flow.is_agreed] += flow.amount
+        parts = tuple([RungPart(*key, amount) for key, amount in sorted(nets.items())])
+        yield Rung(day, incoming, outgoing, balance, unmatched, tuple(sorted({each.source for each in parts})), parts)
 
 
 RESOURCES: Final[tuple[Resource, ...]] = (read("/parties/{who}/ladder", ladder, "Members"),)

@@ -130,9 +130,10 @@ class CashFlow:
 
 @dataclass(frozen=True, slots=True)
 class UnknownFlows:
-    """Names an object whose cash flows depend on a value that is not published yet."""
+    """Names a contract or a bond whose later cash flows depend on a value that is not published yet."""
 
     reference: bytes
+    kind: Literal["contract", "bond"] = "contract"
 
 
 LONG_AGO_MS: Final = 1

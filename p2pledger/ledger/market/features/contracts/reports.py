@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 from p2pledger.contracts.decimals import ONE
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.observed import Observed, Unplanned
-from p2pledger.contracts.progress import remaining
-from p2pledger.contracts.running import Event, State
+from p2pledger.contracts.progress import pending
+from p2pledger.contracts.running import Contract, Event, State
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
@@ -97,35 +98,59 @@ def projected(
     progress: bytes = b"",
 ) -> list[Event]:
     """Return the remaining events of a contract, from the side of ``by``. InvalidInput if a value is unknown."""
+    return _pending(books, terms, state, exercised, rules_version, assumed, progress).project(State.decode(state))
+
+
+def _pending(
+    books: Books, terms: Terms, state: bytes, exercised: int, rules_version: int, assumed: Observed, progress: bytes
+) -> Contract:
     calendars = {row.name: row.is_business_day for _, row in books.rows(CalendarRow)}
     observed = replace(assumed, events=(Unplanned(exercised, "XD"),) if exercised else ())
     version = rules_version or AgreeContract.rules_version
-    return remaining(terms, observed, calendars.get(terms.calendar), version, State.decode(state), progress)
+    return pending(terms, observed, calendars.get(terms.calendar), version, State.decode(state), progress)
+
+
+def _known_payments(read: Reading, row: ContractRow) -> tuple[list[tuple[bytes, Event]], bool]:
+    """Return (asset, event) of the payments before the first unknown value, and whether that is all of them."""
+    found: list[tuple[bytes, Event]] = []
+    try:
+        terms, state = Terms.decode(row.terms.terms), State.decode(row.state)
+        progress = row.known_progress(read.books, read.place)
+        contract = _pending(read.books, terms, row.state, row.exercised, row.rules_version, Observed(), progress)
+        with suppress(InvalidInput):
+            return [(asset_id(event.currency), event) for event in contract.project(state) if event.payoff], True
+        while step := contract.next(state):
+            event, state = step
+            if event.payoff:
+                found.append((asset_id(event.currency), event))
+    except InvalidInput:
+        pass
+    return found, False
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | UnknownFlows]:
-    """Yield the overdue and the projected payments of the running contracts of these accounts."""
+    """Yield the overdue and projected payments and the margin calls of these accounts' running contracts.
+
+    Pledged money returns with a contract's last payment.
+    """
     books = read.books
     for identifier, row in open_contracts(read, accounts):
         for owed in row.owed:
             yield CashFlow(
                 owed.asset, 0, direction(accounts, row.other(owed.payer), owed.payer) * owed.total, "contract"
             )
-        try:
-            events = projected(
-                books,
-                Terms.decode(row.terms.terms),
-                row.state,
-                row.exercised,
-                row.rules_version,
-                Observed(),
-                row.known_progress(books, read.place),
-            )
-            payments = [(asset_id(event.currency), event) for event in events if event.payoff]
-        except InvalidInput:
-            yield UnknownFlows(identifier)
-            continue
+        payments, is_complete = _known_payments(read, row)
         sign = direction(accounts, row.terms.by, row.terms.other)
         for asset, event in payments:
             amount = (event.payoff * 10 ** read.decimals(asset) + ONE // 2) // ONE
             yield CashFlow(asset, event.time // DAY, sign * amount, "contract")
+        margin = books.row(MarginRow, MarginRow.key(identifier))
+        calls = [(each.payer, each.asset, each.total) for each in margin.call] if margin else []
+        yield from (CashFlow(asset, 0, -amount, "margin") for payer, asset, amount in calls if payer in accounts)
+        if not is_complete:
+            yield UnknownFlows(identifier)
+            continue
+        last_day = payments[-1][1].time // DAY if payments else 0
+        for account, asset, amount in (*calls, *pledges_of(books, identifier)):
+            if account in accounts and (payments or row.owed):
+                yield CashFlow(asset, last_day, amount, "margin")

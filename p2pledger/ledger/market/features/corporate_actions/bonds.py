@@ -66,7 +66,7 @@ __all__ = ["RULES", "BondRow", "service_bond"]
 
 _PAYMENTS: Final = {"IP": ActionKind.INTEREST, "PR": ActionKind.AMORTISATION, "MD": ActionKind.REDEMPTION}
 _TYPES: Final = ("PAM", "LAM", "NAM", "ANN", "LAX")
-_FIXINGS: Final = frozenset({"RR", "SC"})
+FIXINGS: Final = frozenset({"RR", "SC"})
 """Events that ask a publisher, and so wait for their own day."""
 _NOT_OF_BONDS: Final = ("feeRate", "purchaseDate", "terminationDate", "settlementCurrency")
 _NO_PENALTY: Final = ("delinquencyPeriod", "delinquencyRate")
@@ -222,7 +222,7 @@ def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) 
     if not ahead:
         _wake(books, row, 0)
         return
-    if ahead[0].type in _FIXINGS:
+    if ahead[0].type in FIXINGS:
         from_ms = next_ms(books, contract, state) or 0
     elif ahead[0].time > state.time and row.announced:
         from_ms = calendar.time_ms(_record_day(calendar, row.terms, state.time // DAY) + 1, 0)
@@ -233,19 +233,31 @@ def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) 
     ):
         # The bond is called. It waits, since the call can still be withdrawn.
         from_ms = max(from_ms, calendar.next_settlement_ms(0, place.time_ms + 1))
-    if from_ms <= place.time_ms and (done := contract.next(state)):
-        principal, (event, state) = state.notional, done
-        is_deferred = event.type == "PR" and state.notional > principal
-        if is_deferred:  # The instalment does not cover the interest: that part joins the principal, and is not paid.
-            state.accrued -= state.notional - principal
+    if from_ms <= place.time_ms and (done := next_event(contract, state)):
+        event, state, is_payment = done
         row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
-        if event.type in _PAYMENTS and not is_deferred:
-            _announce(books, place, row, calendar, event._replace(payoff=max(0, contract.sign * event.payoff)))
+        if is_payment:
+            action = action_for(books, place, row, calendar, event)
+            if books.row(ActionRow, ActionRow.key(action.terms.id)) is None:
+                servicing.announce(books, action)
             row = replace(row, announced=row.announced + 1)
     _wake(books, row, max(from_ms, place.time_ms))
 
 
-def _announce(books: Books, place: BlockContext, row: BondRow, calendar: CalendarRow, event: Event) -> None:
+def next_event(contract: Contract, state: State) -> tuple[Event, State, bool] | None:
+    """Return the next event as holders see it, the state after it, and whether it pays. None after the last event."""
+    if (done := contract.next(state)) is None:
+        return None
+    principal, (event, state) = state.notional, done
+    is_deferred = event.type == "PR" and state.notional > principal
+    if is_deferred:  # The instalment does not cover the interest: that part joins the principal, and is not paid.
+        state.accrued -= state.notional - principal
+    is_payment = event.type in _PAYMENTS and not is_deferred
+    return event._replace(payoff=max(0, contract.sign * event.payoff)), state, is_payment
+
+
+def action_for(books: Books, place: BlockContext, row: BondRow, calendar: CalendarRow, event: Event) -> ActionRow:
+    """Return the corporate action that pays an event."""
     terms, kind, money = row.terms, _PAYMENTS[event.type], asset_id(event.currency)
     # A payoff is cut after 18 decimals. The nearest small fraction is the exact one again: a third, times 3, is 1.
     exact = Fraction(event.payoff, unit_of(books, money))
@@ -266,8 +278,7 @@ def _announce(books: Books, place: BlockContext, row: BondRow, calendar: Calenda
         calendar.name,
         Rounding.DOWN if kind is ActionKind.REDEMPTION else terms.rounding,
     )
-    if books.row(ActionRow, ActionRow.key(action.id)) is None:
-        servicing.announce(books, replace(servicing.row_of(action, calendar), is_drawn=True))
+    return replace(servicing.row_of(action, calendar), is_drawn=True)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({ServiceBond: ServiceBondRule()})

@@ -19,7 +19,7 @@ from p2pledger.ledger.market.feature import (
     Feature,
     View,
 )
-from p2pledger.ledger.market.features.corporate_actions import bonds, indexes, reports, servicing, views
+from p2pledger.ledger.market.features.corporate_actions import bonds, forecast, indexes, reports, servicing, views
 from p2pledger.ledger.market.features.corporate_actions.causes import CAUSES
 from p2pledger.ledger.market.features.corporate_actions.invariants import check_actions
 from p2pledger.ledger.market.features.corporate_actions.record_dates import end_record_date
@@ -67,6 +67,6 @@ CORPORATE_ACTIONS: Final = Feature(
     tasks=reports.tasks,
     statement=(CAUSES,),
     exposure=reports.exposure,
-    cash_ladder=reports.cash_flows,
+    cash_ladder=forecast.cash_flows,
     retention=RETENTIONS,
 )

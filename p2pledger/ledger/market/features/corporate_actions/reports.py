@@ -1,4 +1,4 @@
-"""The entries of corporate actions in tasks, exposure and the cash ladder."""
+"""The entries of corporate actions in tasks and exposure."""
 
 from __future__ import annotations
 
@@ -7,16 +7,14 @@ from itertools import chain
 
 from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, Entitled, payable
 from p2pledger.ledger.market.feature import (
-    CashFlow,
     Receivable,
 )
 from p2pledger.ledger.market.features.contracts.views import untold_text
 from p2pledger.ledger.market.features.corporate_actions.bonds import STALLED, BondRow
 from p2pledger.ledger.market.features.corporate_actions.indexes import WAITING_BONDS
-from p2pledger.ledger.market.features.corporate_actions.views import income_lines, lacking, missing_text, unpaid_actions
+from p2pledger.ledger.market.features.corporate_actions.views import lacking, missing_text, unpaid_actions
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.ledger.tables import Holding
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.names import asset_text
@@ -71,10 +69,3 @@ def _holders(read: Reading, identifier: bytes, terms: AnnounceAction, account: b
         return ((key[16:], each.total) for key, each in read.books.rows(Holding, terms.asset + account))
     entitled = read.books.rows(Entitled, Entitled.prefix(identifier, account))
     return ((key[33:65], each.units) for key, each in entitled if not each.customer)
-
-
-def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield the announced income of these accounts."""
-    calendar = calendar_of(read.version)
-    for line in income_lines(read, accounts):
-        yield CashFlow(line.money, calendar.day_of(line.pay_ms), line.amount, "income")

@@ -177,14 +177,14 @@ def income_lines(read: Reading, accounts: Collection[bytes]) -> list[IncomeLine]
             lines.append(_income_line(read, identifier, row, claim.creditor, claim.units, what))
     for identifier, row in unpaid_actions(read):
         for account in accounts:
-            units = _units_due(read, identifier, row, account) + passed[identifier, account]
+            units = units_due(read, identifier, row, account) + passed[identifier, account]
             if units > 0:
                 lines.append(_income_line(read, identifier, row, account, units, _next(read, row)))
     return lines
 
 
-def _units_due(read: Reading, identifier: bytes, row: ActionRow, account: bytes) -> int:
-    """For how many units an account is still to be paid."""
+def units_due(read: Reading, identifier: bytes, row: ActionRow, account: bytes) -> int:
+    """Return the units for which an account is still to be paid."""
     written = read.books.row(Entitled, Entitled.key(identifier, account))
     if written is not None:
         return 0 if account <= row.paid_to else written.units

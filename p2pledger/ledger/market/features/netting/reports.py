@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.ledger.market.conditions.calendars import require_calendar
-from p2pledger.ledger.market.conditions.markets import MarketRow, next_cycle_ms
+from p2pledger.ledger.market.conditions.markets import MarketRow, member_of, next_cycle_ms
 from p2pledger.ledger.market.feature import (
     CashFlow,
     Receivable,
+    direction,
 )
-from p2pledger.ledger.market.features.netting.cycles import Net, cycle_id
-from p2pledger.ledger.market.features.netting.records import entries_of
+from p2pledger.ledger.market.features.netting.cover import Prices
+from p2pledger.ledger.market.features.netting.cycles import Cycle, Phase, cycle_id
+from p2pledger.ledger.market.features.netting.records import entries_of, nets_of
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.primitives.market.netting import NettingMode
 
@@ -27,18 +29,23 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield the nets that are paid when the cycle closes, in markets that net cash alone.
+    """Yield the nets that are paid when a cycle closes, and calls for cover, which need not be met in money.
 
-    Where both legs are netted, the instructions stay open until then, and settlement lists them.
+    Where both legs are netted, settlement lists the instructions until a closing cycle takes them.
     """
     books = read.books
     for _, market in books.rows(MarketRow):
-        if market.mode is not NettingMode.CASH:
-            continue
-        calendar = require_calendar(books, market.name)
-        day = calendar.day_of(next_cycle_ms(books, calendar, 0, read.place.time_ms + 1))
+        prices = Prices(books, market, read.place.time_ms)
         for account in accounts:
-            net = books.row(Net, Net.key(cycle_id(market, market.cycle), market.money, account))
-            if net is not None:
-                amount = net.outstanding if net.net > 0 else net.paid_in - net.outstanding
-                yield CashFlow(market.money, day, amount, "netting")
+            member = member_of(books, market, account)
+            if member is not None and (missing := member.cap - prices.cover_value(account)) > 0:
+                yield CashFlow(market.money, 0, -missing, "margin", is_agreed=False)
+        cycle, calendar = Cycle(books, read.place, market), require_calendar(books, market.name)
+        day = 0 if cycle.is_closing else calendar.day_of(next_cycle_ms(books, calendar, 0, read.place.time_ms + 1))
+        for key, net in nets_of(read.version, cycle.id, accounts):
+            yield CashFlow(key[21:37], day, net.paid_in + (1 if net.net > 0 else -1) * net.outstanding, "netting")
+        if cycle.is_closing and cycle.row.removed:
+            returned = cycle.row.cursor if cycle.row.phase is Phase.CONFIRMING else None
+            for _, entry in entries_of(read, cycle.id, accounts, returned or None):
+                for leg in entry.legs if entry.is_removed else ():
+                    yield CashFlow(leg.asset, 0, direction(accounts, leg.taker, leg.giver) * leg.amount, "instruction")

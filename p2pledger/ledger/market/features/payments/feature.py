@@ -8,7 +8,6 @@ from p2pledger.ledger.market.conditions.money import Attestation, Money
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
-    NotApplicable,
     StatusEvents,
     View,
 )
@@ -38,6 +37,6 @@ PAYMENTS: Final = Feature(
         ),
     ),
     exposure=reports.exposure,
-    cash_ladder=NotApplicable("a waiting payment has left the payer's free money, and has no date for the payee"),
+    cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
 )

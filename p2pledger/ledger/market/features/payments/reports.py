@@ -1,4 +1,4 @@
-"""The entries of interbank payments in tasks and exposure."""
+"""The entries of interbank payments in tasks, exposure and the cash ladder."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from itertools import accumulate, islice
 
 from p2pledger.ledger.market.conditions.money import Money
 from p2pledger.ledger.market.feature import (
+    CashFlow,
     Receivable,
 )
 from p2pledger.ledger.market.features.payments.indexes import WAITING_PAYMENTS
@@ -61,3 +62,10 @@ def exposure(read: Reading) -> Iterator[Receivable]:
         if read.scope.may_read_any((row.payer, row.payee), row.source_asset):
             yield Receivable(row.payee, row.payer, row.source_asset, "payments", row.amount)
             yield Receivable(row.payee, row.payer, row.source_asset, "secured", row.amount)
+
+
+def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
+    """Yield the queued payments to these accounts, uncounted. A payer's free money no longer includes them."""
+    for _, row in read.queued(WAITING_PAYMENTS, accounts, DueKind.PAYMENT_RETRY):
+        if row.payee in accounts:
+            yield CashFlow(row.target_asset, 0, row.amount, "payment", is_agreed=False)

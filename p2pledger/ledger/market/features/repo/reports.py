@@ -12,6 +12,7 @@ from p2pledger.ledger.market.feature import (
     Receivable,
     direction,
 )
+from p2pledger.ledger.market.features.corporate_actions.forecast import unannounced_actions
 from p2pledger.ledger.market.features.repo.cover import margin_of, pledges_of
 from p2pledger.ledger.market.features.repo.delivery import Delivery
 from p2pledger.ledger.market.features.repo.indexes import LATE_REPOS, REPO_DEBTS, WAITING_AGREEMENTS
@@ -91,19 +92,31 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
                     if account in accounts:
                         yield CashFlow(asset, day, amount, "repo")
             last_days.append(0 if row.is_open else day)
-        if last_days and all(last_days):  # Margin returns with the last repurchase.
-            for pledge in margin_of(books, require_agreement(books, agreement).terms):
-                if pledge.account in accounts:
-                    yield CashFlow(pledge.asset, max(last_days), pledge.units, "repo")
+        yield from _margin(read, calendar, require_agreement(books, agreement), last_days, accounts)
         for debt in debts_under(books, agreement):
             day = 0 if debt.delay.why else calendar.day_of(debt.next_ms)
             yield CashFlow(debt.money, day, direction(accounts, debt.payee, debt.payer) * debt.total, "repo")
 
 
+def _margin(
+    read: Reading, calendar: CalendarRow, row: AgreementRow, last_days: list[int], accounts: set[bytes]
+) -> Iterator[CashFlow]:
+    """Yield an open margin call, which the ledger takes in money at its deadline. Margin returns with the last repo."""
+    last_day = max(last_days) if last_days and all(last_days) else 0
+    called_day = calendar.day_of(row.call.deadline_ms)
+    if row.called and row.call.short[0] in accounts and not 0 < last_day < called_day:
+        yield CashFlow(row.terms.money, called_day, -row.total, "margin")
+        if last_day:
+            yield CashFlow(row.terms.money, last_day, row.total, "margin")
+    for pledge in margin_of(read.books, row.terms) if last_day else ():
+        if pledge.account in accounts:
+            yield CashFlow(pledge.asset, last_day, pledge.units, "margin")
+
+
 def _manufactured_income(
     read: Reading, calendar: CalendarRow, row: RepoRow, accounts: set[bytes]
 ) -> Iterator[CashFlow]:
-    """Yield the announced income of the collateral that is no debt yet.
+    """Yield the expected income of the collateral that is not a debt yet.
 
     Corporate actions count it for today's holder. Under a transfer of title it is the seller's, even if the repo ends
     before the record date.
@@ -111,8 +124,9 @@ def _manufactured_income(
     if not row.is_running or not (row.passes_title or row.income is IncomeTo.BUYER):
         return
     payer, payee = (row.buyer, row.seller) if row.passes_title else (row.seller, row.buyer)
-    for identifier in open_actions_of(read.books, row.asset):
-        action, last_day = require_action(read.books, identifier), row.roll_to or row.end_day
+    announced = [require_action(read.books, each) for each in open_actions_of(read.books, row.asset)]
+    last_day = row.roll_to or row.end_day
+    for action in announced + unannounced_actions(read, row.asset)[0]:
         has_ended = not row.passes_title and last_day and calendar.settlement_ms(last_day) < action.record_ms
         if action.terms.kind is not ActionKind.REDEMPTION and row.noted_ms < action.record_ms and not has_ended:
             amount = direction(accounts, payee, payer) * payable(action.terms, row.units)

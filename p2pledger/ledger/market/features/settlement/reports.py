@@ -12,6 +12,7 @@ from p2pledger.ledger.market.feature import (
     direction,
 )
 from p2pledger.ledger.market.features.settlement.closures import foreseen
+from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.ledger.market.features.settlement.credit.views import limit_tasks
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Debt, Penalty
 from p2pledger.ledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, unpriced_tasks
@@ -27,6 +28,7 @@ from p2pledger.ledger.market.features.settlement.reasons import Standing, moved_
 from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
+    LegRow,
     Matched,
     Processing,
     Settlement,
@@ -35,7 +37,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.features.settlement.shortfalls import is_funded_net, needed_free
 from p2pledger.ledger.market.features.settlement.views import concerns
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind
+from p2pledger.ledger.market.holdings.due import Due, DueItem, DueKind, Parked, due_key
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
 from p2pledger.primitives.chain.versions import Gate
@@ -194,17 +196,36 @@ def _open_instructions_of_subjects(read: Reading) -> Iterator[tuple[bytes, Instr
     return (each for each in open_instructions(read) if not read.subjects.isdisjoint(subjects(read.books, *each)))
 
 
-def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield the legs of open instructions, as the party's own side instructed them, and unpaid penalties."""
+def matched_legs(read: Reading, accounts: set[bytes]) -> Iterator[tuple[InstructionRow, LegRow]]:
+    """Yield the legs of matched, open instructions that these accounts deliver or receive."""
+    return ((row, leg) for _, row, legs in _own_sides(read, accounts) if row.matched is Matched.MATCHED for leg in legs)
+
+
+def _own_sides(read: Reading, accounts: set[bytes]) -> Iterator[tuple[bytes, InstructionRow, list[LegRow]]]:
     books = read.books
     for item in queued_instructions(read, accounts):
         row = books.row(InstructionRow, item.reference)
         if row is None or not row.is_open or not row.is_principal:
             continue
+        key = due_key(item.time_ms, item.kind, item.reference)
+        if books.row(Due, key) is None and books.row(Parked, Parked.key(key)) is None:
+            continue  # A closing cycle has taken it, and netting lists the nets.
         own = row.pair if row.pair and row.counterparty in accounts else item.reference
-        for leg in legs_of(books, own):
-            amount = direction(accounts, leg.taker, leg.giver) * leg.amount
-            yield CashFlow(leg.asset, row.settle_day, amount, "instruction", row.matched is Matched.MATCHED)
+        if legs := [leg for leg in legs_of(books, own) if direction(accounts, leg.taker, leg.giver)]:
+            yield item.reference, foreseen(books, row), legs
+
+
+def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
+    """Yield the legs of open instructions, the money committed to them, and unpaid penalties."""
+    for identifier, row, legs in _own_sides(read, accounts):
+        day, is_matched = max(row.settle_day, row.effective_day), row.matched is Matched.MATCHED
+        for leg in legs:
+            yield CashFlow(
+                leg.asset, day, direction(accounts, leg.taker, leg.giver) * leg.amount, "instruction", is_matched
+            )
+        for (account, asset), amount in () if row.is_locked else committed_to(read.books, identifier, row).items():
+            if account in accounts:
+                yield CashFlow(asset, day, amount, "committed", is_matched)
     for penalty in _unpaid_penalties(read, accounts):
         sign = direction(accounts, penalty.creditor, penalty.debtor)
         yield CashFlow(penalty.money, 0, sign * (penalty.amount - penalty.paid), "penalty")
