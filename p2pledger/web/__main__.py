@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 import socket
 import sys
 import threading
@@ -28,6 +29,7 @@ def _end_with_input() -> None:
 
 
 def main() -> None:
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)
     give_way()
     threading.Thread(target=_end_with_input, daemon=True).start()
     trio.run(serve, Path(sys.argv[1]), socket.socket(fileno=int(sys.argv[2])), lambda address: None, trio.sleep_forever)

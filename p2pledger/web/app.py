@@ -26,6 +26,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.text.display import plain_of
 from p2pledger.web import (
+    attention,
     chain,
     clearing,
     contracts,
@@ -37,7 +38,9 @@ from p2pledger.web import (
     messages,
     network,
     proofs,
+    proposals,
     reports,
+    repos,
     searching,
     statements,
     submitting,
@@ -72,6 +75,9 @@ RESOURCES: Final = (
     *instructions.RESOURCES,
     *clearing.RESOURCES,
     *contracts.RESOURCES,
+    *repos.RESOURCES,
+    *proposals.RESOURCES,
+    *attention.RESOURCES,
     *messages.RESOURCES,
     *reports.RESOURCES,
     *searching.RESOURCES,

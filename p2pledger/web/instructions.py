@@ -23,13 +23,13 @@ from p2pledger.web.resources import Limit, Resource, read
 from p2pledger.web.searching import instruction_named
 from p2pledger.web.votes import Step, steps_of
 
-__all__ = ["RESOURCES", "open_of"]
+__all__ = ["IN_TIME", "QUEUED", "RESOURCES", "open_of"]
 
 MaybeAccount = Annotated[Account, OPTIONAL]
 Word = Annotated[str, within(0, 35)]
 AfterDue = Annotated[bytes, within(0, 41)]
-_QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
-_IN_TIME: Final = ("", "FUTU", "CYCL")
+QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
+IN_TIME: Final = ("", "FUTU", "CYCL")
 """Codes of instructions that only wait for their time."""
 
 
@@ -84,18 +84,15 @@ def open_of(look: Look, accounts: Collection[bytes], after: bytes = b"") -> Iter
         keys = (key for key in own_keys if key > after)
     for key in keys:
         item = DueItem.of(key)
-        row = books.row(InstructionRow, item.reference) if item.kind in _QUEUED else None
+        row = books.row(InstructionRow, item.reference) if item.kind in QUEUED else None
         if row is None or not row.is_open or not row.is_principal:
             continue
         if accounts and row.by not in accounts and row.counterparty not in accounts:
             if not any(leg.giver in accounts or leg.taker in accounts for leg in legs_of(books, item.reference)):
                 continue
         own = row.pair if row.pair and row.counterparty in accounts else item.reference
-        try:
-            yield key, look.view("instruction_reasons", own)
-        except InvalidInput as refusal:
-            if refusal.code != "not_entitled":
-                raise
+        if (found := look.visible("instruction_reasons", own)) is not None:
+            yield key, found
 
 
 def _queue(look: Look, party: bytes, after: bytes, limit: int, *, is_stuck: bool) -> ReasonList:
@@ -105,7 +102,7 @@ def _queue(look: Look, party: bytes, after: bytes, limit: int, *, is_stuck: bool
         for key, found in open_of(look, accounts, after):
             line = found.told.line
             code = next((side.code for side in found.sides if side.account in accounts), line.code)
-            if (line.settlement == "failing" or code not in _IN_TIME) is is_stuck:
+            if (line.settlement == "failing" or code not in IN_TIME) is is_stuck:
                 yield key, ReasonLine(replace(line, code=code), found.why)
 
     page = list(islice(lines(), limit + 1))

@@ -11,7 +11,8 @@ from p2pledger.ledger.parameters_in_force import parameters_in_force
 from p2pledger.ledger.tables import EvidenceRow, Register, ValidatorsRow
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.web.read_context import Look
-from p2pledger.web.resources import Resource, read
+from p2pledger.web.resources import Resource, do, read
+from p2pledger.web.services import Errand
 
 __all__ = ["RESOURCES"]
 
@@ -129,9 +130,26 @@ def validators(look: Look) -> ValidatorsAnswer:
     return ValidatorsAnswer(spec.epoch_of(look.height), spec.parameters.epoch_blocks, tuple(sets))
 
 
+@dataclass(frozen=True, slots=True)
+class NodeHealth:
+    """``unheard`` names the validators that are disconnected from this node, or silent."""
+
+    node: str
+    ok: bool
+    state: str
+    unheard: tuple[str, ...]
+
+
+async def node_health(errand: Errand) -> NodeHealth:
+    """The present health of this node, and the validators that it cannot hear."""
+    node = await errand.look(lambda look: look.node)
+    return NodeHealth(node, *await errand.desk.health(), errand.desk.unheard)
+
+
 _TAG: Final = "Network"
 RESOURCES: Final[tuple[Resource, ...]] = (
     read("/status", status, _TAG),
     read("/network", network, _TAG),
     read("/validators", validators, _TAG),
+    do("GET", "/validators/health", node_health, _TAG),
 )

@@ -51,6 +51,8 @@ class Desk:
         self._found = trio.Event()
         self._asking_health = trio.Lock()
         self._health, self._health_s = (False, NO_ANSWER), float("-inf")
+        self.unheard: tuple[str, ...] = ()
+        """The validators that the node did not hear at the last ``health``."""
         self._tried = trio.Event()
         self.long_work = trio.CapacityLimiter(2)
         """Held by whoever asks the node many questions for one answer."""
@@ -108,10 +110,10 @@ class Desk:
         asked_s = trio.current_time()
         async with self._asking_health:
             if self._health_s < asked_s - _HEALTH_S:
-                self._health = False, NO_ANSWER
+                self._health, self.unheard = (False, NO_ANSWER), ()
                 with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
                     health = await health_of(await self.client())
-                    self._health = health.is_healthy, health.state
+                    self._health, self.unheard = (health.is_healthy, health.state), health.unheard
                 self._health_s = trio.current_time()
             return self._health
 

@@ -9,11 +9,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from copy import copy
 from difflib import get_close_matches
+from math import inf
 from typing import Any, Final, TypeVar
 
 from p2pledger.ledger.books import Readable
+from p2pledger.ledger.market.conditions.markets import MarketRow
 from p2pledger.ledger.market.features.retention.views import explained
 from p2pledger.ledger.market.overview.views import response_of
 from p2pledger.ledger.market.reading.access import NoView, Reading
@@ -25,6 +28,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import value_of
 from p2pledger.primitives.responses.pages import joined
+from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.forms import AssetName, Field
 from p2pledger.server.config import ServerConfig
 from p2pledger.server.index.past import Past
@@ -46,25 +50,29 @@ class TooLong(P2PLedgerError):
     code = "too_long"
 
 
-class _Timed:
-    """A state that is read until a moment, and no longer."""
+class _Limited:
+    """A state that can be read until a deadline, and for at most ``max_rows`` rows. Then it raises ``TooLong``."""
 
-    def __init__(self, state: PastState, until_s: float) -> None:
-        self._state, self._until_s = state, until_s
+    def __init__(self, state: PastState, until_s: float, max_rows: float = inf) -> None:
+        self._state, self._until_s, self._rows_left = state, until_s, max_rows
 
     def _look(self) -> PastState:
-        if time.monotonic() > self._until_s:
+        if self._rows_left <= 0 or time.monotonic() > self._until_s:
             hint = "Ask for less: a smaller page, one account instead of all"
-            raise TooLong("this answer takes longer than it may", hint=hint)
+            raise TooLong("the request exceeds its time limit", hint=hint)
         return self._state
 
     def get(self, table: int, key: bytes) -> bytes | None:
-        return self._look().get(table, key)
+        value = self._look().get(table, key)
+        self._rows_left -= 1
+        return value
 
     def scan(
         self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
     ) -> list[tuple[bytes, bytes]]:
-        return self._look().scan(table, prefix, after, limit)
+        page = self._look().scan(table, prefix, after, limit)
+        self._rows_left -= len(page) or 1
+        return page
 
 
 class Look:
@@ -81,6 +89,7 @@ class Look:
         self.time_ms = self.read.place.time_ms
         self.names = names_of(self.read.books, self.past.genesis.engine)
         self._called: dict[bytes, str] = {}
+        self._owners: dict[bytes, str] = {}
 
     @property
     def is_late(self) -> bool:
@@ -89,8 +98,31 @@ class Look:
 
     def reading(self, height: int) -> Reading:
         """Another height, for the same reader and within the same time."""
-        state = _Timed(self.past.index.at(height), self._until_s)
+        state = _Limited(self.past.index.at(height), self._until_s)
         return Reading(state, self.past.place(height), self.scope.key, self.scope)
+
+    def at(self, height: int) -> Look:
+        """Return this context at another height. Names stay those of the request's height."""
+        other = copy(self)
+        other.read = self.reading(height)
+        other.height, other.time_ms = height, other.read.place.time_ms
+        return other
+
+    def limited(self, max_rows: int) -> Look:
+        """Return this context with a row budget. Reading raises ``TooLong`` once that is spent, or ``is_late``."""
+        other = copy(self)
+        state = _Limited(self.past.index.at(self.height), self._until_s - ANSWER_S / 2, max_rows)
+        other.read = Reading(state, self.read.place, self.scope.key, self.scope)
+        return other
+
+    def own_accounts(self) -> set[bytes] | None:
+        """Return the readable accounts of the party that the token names; None for a reader of everything."""
+        if self.scope.reads_all:
+            return None
+        with suppress(InvalidInput, NoView):
+            party = self.value(fields.Account("party"), self.scope.name)
+            return set(filter(self.scope.may_read, self.read.accounts(party)))
+        return set()
 
     def block(self, height: int) -> Block:
         return Block.decode(self.past.finals.block(height)) if height else self.past.genesis.block
@@ -100,8 +132,18 @@ class Look:
     def called(self, account: bytes) -> str:
         if account not in self._called:
             party = self.read.books.row(Party, account)
-            self._called[account] = "" if party is None else party.name
+            self._called[account] = self._market_of(account) if party is None else party.name
         return self._called[account]
+
+    def _market_of(self, reference: bytes) -> str:
+        """Cover and paid-in units have a reference that begins with their market's name, padded with zeros."""
+        row = self.read.books.row(MarketRow, MarketRow.key(reference[:16]))
+        return row.name if row and reference in (row.cover_spot.reference, row.pay_in_spot.reference) else ""
+
+    def owner_name(self, account: bytes) -> str:
+        if account not in self._owners:
+            self._owners[account] = self.read.owner_name(account)
+        return self._owners[account]
 
     def decimals(self, asset: bytes) -> int:
         return self.read.decimals(asset)
@@ -156,6 +198,15 @@ class Look:
     def view(self, name: str, *arguments: Value) -> Any:
         """The statement of a view. InvalidInput with the code of the view where it gives none."""
         return self.view_at(name, *arguments)[1]
+
+    def visible(self, name: str, *arguments: Value) -> Any:
+        """Like ``view``, but return None if the reader is not entitled to the response."""
+        try:
+            return self.view(name, *arguments)
+        except InvalidInput as error:
+            if error.code != "not_entitled":
+                raise
+        return None
 
     def view_at(self, name: str, *arguments: Value) -> tuple[int, Any]:
         """Like ``view``, with the height that answered. For a retired record that is the last one that had it."""

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Annotated, Final
 from unicodedata import normalize
 
+from p2pledger.ledger.market.conditions.markets import MarketRow
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.tables import Asset, Party
@@ -31,8 +32,9 @@ _MOST_COMPARED: Final = 20_000
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """``kind``: block, transaction, party, account, instrument, instruction, order, contract or (retired) record.
-    ``id`` names it in its own resource. Unless ``at`` is 0, ask for that height: a later record has the same id."""
+    """``kind``: block, transaction, party, account, instrument, instruction, order, contract, repo, market or
+    (retired) record. ``id`` identifies it in its own resource. Unless ``at`` is 0, request that height, because a later
+    record has the same identifier."""
 
     kind: str
     id: str
@@ -94,7 +96,7 @@ def _identified(look: Look, identifier: bytes) -> Iterator[Found]:
         name = look.read.called(identifier) if look.scope.may_read(identifier) else look.called(identifier)
         kind = "party" if look.read.books.row(Party, identifier) else "account"
         yield Found(kind, digits, name or digits[:16], f"{kind} {digits[:16]}")
-    kinds = [kind for kind in ("instruction", "contract") if look.has(kind, identifier)]
+    kinds = [kind for kind in ("instruction", "contract", "repo") if look.has(kind, identifier)]
     yield from (Found(kind, digits, f"{kind} {digits[:16]}", "") for kind in kinds)
     if not kinds and may_read_record(look.past, look.scope, identifier, look.height):
         yield Found("record", digits, f"record {digits[:16]}", "retired")
@@ -124,6 +126,8 @@ def _named(look: Look) -> Iterator[Found]:
     """All that has a name."""
     for asset, row in look.read.books.rows(Asset):
         yield Found("instrument", asset_text(asset), asset_text(asset), row.name)
+    for _, market in look.read.books.rows(MarketRow):
+        yield Found("market", market.name, market.name, "")
     for account, party in look.read.books.rows(Party):
         yield Found("party", account.hex(), party.name, f"{party.lei}; {', '.join(party.roles)}")
 

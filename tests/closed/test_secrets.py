@@ -41,7 +41,7 @@ ACCOUNTS = [VAULT, *map(account, ("alice", "broker", "carol", "sse", "regulator"
 KNOWN = {each.hex() for each in (VAULT, HIDDEN, *map(account, ROLES))}
 OF_THE_MACHINE = {"/status", "/network"}
 """They report sizes and ports, and no account."""
-NOT_PLANTED = ("/transactions/{id}", "/records/{record}", "/views/proposal", "/views/fail_rules")
+NOT_PLANTED = ("/transactions/{id}", "/records/{record}", "/proposals/{number}", "/views/proposal", "/views/fail_rules")
 """``tests/web/test_tokens.py`` and ``tests/server/test_record_proofs.py`` ask the first two. The others are public."""
 
 
@@ -57,7 +57,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
     heights = [str(height) for height in planted.heights[:5]]
     values = {
         **records,
-        **dict.fromkeys(("after", "limit", "skip", "amount", "days", "assume", "code"), ()),
+        **dict.fromkeys(("after", "limit", "skip", "amount", "days", "assume", "code", "kind"), ()),
         **dict.fromkeys(("all", "removed"), ("yes", "no")),
         **dict.fromkeys(("block", "height"), heights),
         **dict.fromkeys(("record", "id"), every),

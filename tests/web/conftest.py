@@ -170,6 +170,8 @@ def objects(explorer: Web) -> dict[str, str]:
         "block": str(trade["height"]),
         "instruction": explorer.get("instructions?reference=SHORT-1&by=broker-3")["lines"][0]["line"]["id"],
         "contract": explorer.get("parties/broker-1/contracts")["lines"][0]["contract"],
+        "repo": explorer.get("repos")["lines"][0]["repo"],
+        "proposal": "1",
         "order": explorer.get("orders")["lines"][0]["line"]["id"],
         "transaction": trade["transaction"],
         "draft": explorer.get("drafts?who=broker-1")["lines"][0]["id"],

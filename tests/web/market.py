@@ -1,5 +1,5 @@
 """A market with something of everything, for whoever looks at it: trades, one that fails, one that waits for the other
-side, income, a contract, an order of authority, and names that try to be more than names."""
+side, income, a contract, repos, a proposal, a regulatory order, and names that try to be more than names."""
 
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
@@ -9,6 +9,7 @@ from p2pledger import sync
 from p2pledger.cluster.consortium import MemberPlan, load_genesis
 from p2pledger.contracts.terms import Terms
 from p2pledger.iso20022.inbox import Inbox
+from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.names import account_named
 
 BOND = "CND100000017@CSDC"
@@ -90,6 +91,18 @@ def play(cluster: sync.Cluster) -> None:
     market.agree_contract(by="broker-1", other="broker-2", terms=terms.encode()).check()
     frozen = {"party": "broker-4", "asset": SHARE, "quantity": "all", "document": "5a" * 32}
     market.order(authority="CSRC", approver="CBIRC", power="freeze", catches_later="on", **frozen).check()
+    market.publish_value(by="CSDC", name=BOND, day=day(0), value="100").check()
+    sides = {"by": "broker-5", "other": "broker-6", "money": CASH}
+    margin = {"eligible": [f"{BOND},2%"], "publishers": ["CSDC"], "threshold": 500, "greatest_age": 30, "grace_days": 5}
+    market.agree_repo_terms(**sides, **margin).check()
+    repo = {"seller": "broker-5", "buyer": "broker-6", "asset": BOND, "money": CASH, "start_day": day(0)}
+    market.open_repo(kind="pledged_repo", units=10_000, rate="1.8%", end_day=day(14), **repo).check()
+    market.move_repo_margin(**sides, asset=CASH, amount=250).check()
+    market.publish_value(by="CSDC", name=BOND, day=day(1), value="97").check()
+    option = {"name": "yes", "changes": [SetParameter("due_per_block", 2_048).encode()]}
+    ledger.do("propose", by="CCDC", title=f"Settle more in a block {MARKUP}", options=[option]).check()
+    [proposal] = ledger.portal.call(ledger.inner.client.proposals).statement.lines
+    ledger.do("cast_vote", by="CCDC", proposal=proposal.id, ranking=[1]).check()
     with closing(Inbox(cluster.directory, load_genesis(cluster.directory).network_id)) as inbox:
         for name in ("MSG-1", "MSG-2"):
             number = inbox.receive(name.encode(), f"/incoming/{name}.xml").number

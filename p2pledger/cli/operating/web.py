@@ -80,6 +80,7 @@ def web(
     def listening(address: str) -> None:
         say(f"Listening on {address}/{', for members with a token' if members_only else ''}. Ctrl-C ends it.")
 
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # As a node does: a closed terminal, or log rotation.
     give_way()
     trio.run(serve, folder, listening_on(host, port), listening, ended, reach)
 

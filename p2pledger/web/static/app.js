@@ -11,6 +11,7 @@ import { language, languages, loadWords, number, t, time, timeZone } from "./wor
 /** Page -> the file that shows it. Several pages about one subject share a file. */
 const PAGES = {
   overview: "overview",
+  attention: "attention",
   search: "search",
   member: "member",
   members: "member",
@@ -28,6 +29,10 @@ const PAGES = {
   contract: "contract",
   record: "record",
   contracts: "contract",
+  repo: "repos",
+  repos: "repos",
+  proposal: "proposals",
+  proposals: "proposals",
   clearing: "clearing",
   order: "orders",
   orders: "orders",
@@ -36,7 +41,17 @@ const PAGES = {
   network: "network",
   proofs: "proofs",
 };
-const MENU = ["overview", "members", "trades", "instructions", "exceptions", "clearing", "drafts", "instruments", "contracts", "orders", "reports", "blocks", "network", "proofs"];
+/** Group -> its pages. The first row of the navigation has the groups, the second the pages of the current one. */
+const MENU = {
+  overview: ["overview"],
+  desks: ["members", "drafts"],
+  settlement: ["trades", "instructions", "exceptions", "clearing"],
+  securities: ["instruments", "repos", "contracts"],
+  oversight: ["reports", "orders", "proposals"],
+  network: ["network", "blocks", "proofs"],
+};
+/** Page -> the list that it belongs to, where that is not its plural. */
+const LISTS = { attention: "overview", statement: "members", transaction: "blocks" };
 
 const main = h("main", { id: "main" });
 let leave = new AbortController();
@@ -82,21 +97,29 @@ const skip = h("a", { class: "skip visually-hidden", href: "#main", onclick: (ev
 /** `status` says who reads, and which block answers for the past; null where that is not asked or not known. */
 function drawFrame(status) {
   const { page, parameters } = place();
-  const current = { member: "members", statement: "members", draft: "drafts", instruction: "instructions", instrument: "instruments", contract: "contracts", order: "orders", block: "blocks", transaction: "blocks" }[page] ?? page;
   show(frame,
     h("header", { class: "masthead" },
       h("a", { class: "brand", href: address("overview") }, h("img", { src: "icon.svg", alt: "p2pledger" }), h("span", {}, "p2pledger")),
       searchForm(parameters.get("search")),
       h("div", { class: "live", role: "status" }, h("span", { class: "on" }, t("live.on")), h("span", { class: "lost" }, t("live.lost"))),
       h("div", { class: "switches" }, momentSwitch(), languageSwitch(), themeSwitch(), readerSwitch(status))),
-    h("nav", { class: "pages", "aria-label": t("menu") },
-      MENU.map((name) => h("a", { href: address(name), "aria-current": name === current && "page" }, t(`menu.${name}`)))),
+    navigation(page),
     healthBanner(),
     h("div", { class: "stale", role: "alert" }, h("p", {}, t("stale"))),
     at() && h("div", { class: "past", role: "status" },
       h("p", {}, status && [t("past.shown", { height: number(status.at.height) }), " (", time(status.at.time), ") "], h("a", { href: here({ at: null }) }, t("past.leave")))));
   show(footer, h("span", {}, t("footer.times", { zone: timeZone() })), h("a", { href: "api/v1/openapi.json" }, t("footer.api")));
   show(skip, t("skip"));
+}
+
+function navigation(page) {
+  const current = LISTS[page] ?? (Object.hasOwn(PAGES, `${page}s`) ? `${page}s` : page);
+  const siblings = Object.values(MENU).find((names) => names.includes(current)) ?? [];
+  return h("nav", { "aria-label": t("menu") },
+    h("div", { class: "pages" }, Object.entries(MENU).map(([group, names]) =>
+      h("a", { href: address(names[0]), title: names.map((name) => t(`menu.${name}`)).join(" · "), "aria-current": names === siblings && "true" }, t(`group.${group}`)))),
+    siblings.length > 1 && h("div", { class: "subpages" }, h("div", { class: "pages" }, siblings.map((name) =>
+      h("a", { href: address(name), "aria-current": name === current && "page" }, t(`menu.${name}`))))));
 }
 
 function readerSwitch(status) {

@@ -1,7 +1,7 @@
 // Warns on every page while the node behind this explorer is not healthy.
 
 import { h, renew } from "./dom.js";
-import { t } from "./words.js";
+import { said, t } from "./words.js";
 
 const EVERY_MS = 5000;
 const banner = h("div", { class: "unhealthy", role: "alert" });
@@ -9,7 +9,7 @@ let state = "";
 
 /** The banner in the present language. It is empty while the node is healthy. */
 export function healthBanner() {
-  renew(banner, state !== "" && h("p", {}, t("health.warning", { state })));
+  renew(banner, state !== "" && h("p", {}, t("health.warning", { state: said("health", state) })));
   return banner;
 }
 

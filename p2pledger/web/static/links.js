@@ -11,10 +11,11 @@ export const text = (written) => (written ? h("bdi", {}, written) : null);
 /** An identifier by its first digits; pointed at, it is told whole. */
 export const short = (hex) => h("code", { title: hex }, hex.slice(0, 12));
 
-/** A party or an account. Records name it in a field, and call it in another: `account(line, "giver")`. */
+/** A party or an account, from the fields of a response: `account(line, "giver")`. A party's other accounts show their owner. */
 export function account(record, field = "account") {
-  const [id, name] = [record[field], record[`${field}_name`]];
-  return id ? link(address("member", /^\.*$/.test(name ?? "") ? id : name), name ? text(name) : short(id)) : "–";
+  const [id, name, owner] = [record[field], record[`${field}_name`], record[`${field}_owner`]];
+  if (!id) return "–";
+  return link(address("member", /^\.*$/.test(name ?? "") ? id : name), name ? text(name) : owner ? [text(owner), " ", h("code", { title: id }, id.slice(0, 6))] : short(id));
 }
 
 export const asset = (name) => (name ? link(address("instrument", name), name) : "–");
@@ -23,10 +24,20 @@ export const instruction = (id, reference) => link(address("instruction", id), r
 
 export const block = (height, label = null) => link(address("block", height), label ?? Number(height).toLocaleString("en"));
 
-const PAGES = { controller: "member", instruction: "instruction", order: "order", contract: "contract", transaction: "transaction" };
+/** Kind of object -> its page. */
+const PAGES = {
+  contract: "contract", controller: "member", instruction: "instruction", instrument: "instrument", market: "clearing", order: "order",
+  proposal: "proposal", repo: "repo", "repo margin": "repo", transaction: "transaction", validator: "network",
+};
 
-/** What a reference in a record is about, where there is a page for it. */
+/** A link to an object, or its label alone if it has no page. */
 export function reference(what, id, label = null) {
   if (!id) return label ?? "";
   return PAGES[what] ? link(address(PAGES[what], id), label ?? short(id)) : (label ?? short(id));
+}
+
+/** The object in a line's field `reference`. The server names it if it is a market or a party. */
+export function referenced(what, { reference: id, reference_name: name }, label = null) {
+  if (name && what !== "controller") return reference("market", name, label ?? text(name));
+  return reference(what, id, label ?? text(name));
 }

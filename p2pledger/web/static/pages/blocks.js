@@ -88,7 +88,7 @@ const settledTable = ({ lines, isWhole }) =>
       caption: t("block.settled"),
       rows: lines,
       columns: [
-        { head: t("by_what"), cell: (line) => [said("settled", line.what), " ", reference(line.what, line.id)], by: (line) => line.name },
+        { head: t("by_what"), cell: (line) => [said("settled", line.what), " ", reference(line.what, line.id, line.id.startsWith(line.name) ? null : text(line.name))], by: (line) => line.name },
         { head: t("giver"), cell: (line) => account(line, "giver"), by: (line) => line.giver_name ?? "" },
         { head: t("taker"), cell: (line) => account(line, "taker"), by: (line) => line.taker_name ?? "" },
         { head: t("amount"), cell: (line) => amount(line.amount), by: (line) => line.amount, number: true },

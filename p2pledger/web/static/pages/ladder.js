@@ -8,14 +8,14 @@ import { amount, number, said, t } from "../words.js";
 
 const some = (value) => Number(value ?? 0) !== 0 && amount(value);
 
-export const ladders = ({ lines, left_out }) => [
+export const ladders = ({ lines, left_out, left_out_bonds }) => [
   lines.length ? lines.map(ladder) : empty(t("ladder.none")),
-  left_out.length > 0 && h("p", { class: "notice" }, t("ladder.left_out"), left_out.map((id) => reference("contract", id))),
+  left_out.length + left_out_bonds.length > 0 && h("p", { class: "notice" }, t("ladder.left_out"), left_out.map((id) => reference("contract", id)), left_out_bonds.map(asset)),
   h("p", { class: "why" }, t("ladder.note")),
 ];
 
 function ladder(line) {
-  const rows = [{ day: t("now"), balance: line.opening, sources: [] }, ...line.days];
+  const rows = [{ day: t("now"), balance: line.opening, parts: [] }, ...line.days];
   return h("div", { class: "ladder" },
     h("h3", {}, asset(line.asset)),
     line.days.length > 0 && columns(t("ladder.plot"), rows.map((row) => ({ value: Number(row.balance), name: row.day, label: `${row.day}: ${number(row.balance)}` }))),
@@ -24,7 +24,7 @@ function ladder(line) {
       rows,
       columns: [
         { head: t("day"), cell: (row) => row.day },
-        { head: t("about"), cell: (row) => row.sources.map((each) => said("ladder", each)).join(", ") || null },
+        { head: t("about"), cell: (row) => row.parts.map((each) => h("div", { class: !each.is_counted && "why" }, said("ladder", each.source), row.parts.length > 1 && [" ", amount(each.amount)])) },
         { head: t("ladder.in"), cell: (row) => some(row.incoming), number: true },
         { head: t("ladder.out"), cell: (row) => some(row.outgoing), number: true },
         { head: t("balance"), cell: (row) => (row.balance.startsWith("-") ? mark("bad", number(row.balance)) : h("strong", {}, amount(row.balance))), number: true },

@@ -3,7 +3,7 @@
 import { address } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, link, reference, text } from "../links.js";
+import { account, asset, link, reference, referenced, text } from "../links.js";
 import { block, empty, figures, following, heading, mark, pages, section, table } from "../parts.js";
 import { amount, duration, number, said, t, time } from "../words.js";
 import { contractTable } from "./contract.js";
@@ -11,6 +11,7 @@ import { draftTable, waitingDrafts } from "./drafts.js";
 import { instructionTable } from "./instructions.js";
 import { ladders } from "./ladder.js";
 import { obligationTable } from "./obligations.js";
+import { repoTable } from "./repos.js";
 
 export default async function ({ page, id, signal }) {
   return page === "members" || !id ? all() : desk(id, signal);
@@ -45,6 +46,7 @@ async function desk(who, signal) {
     section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
     section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true }),
     section(t("obligations"), () => pages(`${path}/obligations`), obligationTable, { wide: true, live: signal }),
+    section(t("menu.repos"), () => pages("repos", { party: who }), repoTable, { wide: true }),
     section(t("menu.contracts"), () => get(`${path}/contracts`), contractTable, { wide: true }),
   ]);
   const name = party.name || who;
@@ -84,7 +86,7 @@ function taskTable({ lines, time: now }) {
     caption: t("desk.tasks"),
     rows: lines,
     columns: [
-      { head: t("task"), cell: (task) => reference(OBJECTS[task.what], task.reference, said("task", task.what)), by: (task) => task.what },
+      { head: t("task"), cell: (task) => taskLink(task), by: (task) => task.what },
       { head: t("about"), cell: (task) => text(task.sentence) },
       { head: t("account"), cell: (task) => account(task), by: (task) => task.account_name ?? "" },
       {
@@ -97,8 +99,19 @@ function taskTable({ lines, time: now }) {
   });
 }
 
-/** What the reference of a task names, where there is a page about it. */
-const OBJECTS = { add_legs: "instruction", affirm: "instruction", cancel: "instruction", cover: "instruction", set_hold: "instruction", publish_value: "contract", secure_contract: "contract", transfer: "contract" };
+/** Task -> the kind of object in its reference, where that has a page. */
+const OBJECTS = {
+  add_legs: "instruction", affirm: "instruction", buy_in: "instruction", cancel: "instruction", cover: "instruction", set_hold: "instruction",
+  publish_value: "contract", release_collateral: "contract", secure_contract: "contract", transfer: "contract",
+  close_out_repos: "repo", cover_repo: "repo", move_repo_margin: "repo",
+};
+
+function taskLink(task) {
+  const label = said("task", task.what);
+  if (task.what === "cast_vote") return link(address("proposals"), label);
+  // The reference of a serviced bond or a mirror is its asset.
+  return task.reference.includes("@") ? reference("instrument", task.reference, label) : referenced(OBJECTS[task.what], task, label);
+}
 
 function positions(lines) {
   if (!lines.length) return empty(t("desk.no_positions"));
@@ -119,7 +132,7 @@ const free = (line) => line.buckets.find((each) => each.bucket === "free")?.amou
 
 const setAside = (line) => [
   line.buckets.filter((each) => each.bucket !== "free").map((each) =>
-    h("div", {}, amount(each.amount), " ", said("bucket", each.bucket), each.reference && [" ", said("for", each.what), " ", reference(each.what, each.reference)])),
+    h("div", {}, amount(each.amount), " ", said("bucket", each.bucket), each.reference && [" ", said("for", each.what), " ", referenced(each.what, each)])),
   line.orders.map((order) => h("div", {}, mark("warn", t("under_order")), " ", reference("order", order))),
 ];
 

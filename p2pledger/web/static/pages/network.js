@@ -17,7 +17,7 @@ export default async function ({ signal }) {
       heading(t("network"), text(network.name)),
       figures([
         [t("height"), number(status.final_height)],
-        [t("engine"), status.engine, said("profile", status.profile)],
+        [t("engine"), said("engine", status.engine), said("profile", status.profile)],
         [t("rules_version"), network.rules_version],
       ]),
       h("div", { class: "sections" },

@@ -1,9 +1,12 @@
 // The open obligations of a party, on its desk and in its statement.
 
 import { h } from "../dom.js";
-import { account, asset, short } from "../links.js";
+import { account, asset, reference, referenced, short } from "../links.js";
 import { empty, table } from "../parts.js";
 import { amount, said, t, time } from "../words.js";
+
+/** Cause -> the kind of object in the reference, where that has a page. */
+const OBJECTS = { collateral: "contract", contract: "contract", repo: "repo" };
 
 export const obligationTable = ({ rows, more = null }) =>
   rows.length || more ? table({
@@ -16,6 +19,6 @@ export const obligationTable = ({ rows, more = null }) =>
       { head: t("obligations.creditor"), cell: (line) => [account(line, "creditor"), line.is_for_customer && h("span", { class: "why" }, t("obligations.customer"))] },
       { head: t("asset"), cell: (line) => asset(line.asset), by: (line) => line.asset },
       { head: t("amount"), cell: (line) => amount(line.amount), by: (line) => line.amount, number: true },
-      { head: t("about"), cell: (line) => [said("debt", line.cause), " ", short(line.obligation)], by: (line) => line.cause },
+      { head: t("about"), cell: (line) => [line.reference_name ? [said("debt", line.cause), " ", referenced("market", line)] : reference(OBJECTS[line.cause], line.reference, said("debt", line.cause)), h("span", { class: "why" }, short(line.obligation))], by: (line) => line.cause },
     ],
   }) : empty(t("obligations.none"));

@@ -1,16 +1,15 @@
-// What somebody wants to know first: does it run, what stands out, and where is my desk.
+// The first page: whether the network runs, everything that needs attention, and the desks.
 
 import { address, at } from "../address.js";
 import { get } from "../api.js";
 import { h, renew } from "../dom.js";
-import { account, asset, block as blockLink, link } from "../links.js";
+import { account, block as blockLink, link } from "../links.js";
 import { follow, keepFresh } from "../live.js";
-import { block, empty, figures, heading, mark, section } from "../parts.js";
+import { block, figures, heading, section } from "../parts.js";
 import { columns } from "../plots.js";
-import { duration, number, t, time } from "../words.js";
+import { duration, number, said, t, time } from "../words.js";
+import { alerts, readAlerts } from "./attention.js";
 import { blockTable } from "./blocks.js";
-import { waitingDrafts } from "./drafts.js";
-import { refusedMessages } from "./instructions.js";
 
 const PLOTTED = 60;
 const KEPT = 2000;
@@ -42,34 +41,16 @@ export default async function ({ signal }) {
   keepFresh(signal, async () => { activity = await readActivity(); });
   const timer = setInterval(() => (signal.aborted || at() ? clearInterval(timer) : draw()), 500);
   const [stands, desks] = await Promise.all([
-    section(t("overview.stands_out"), readAlerts, alerts, { live: signal }),
+    section(t("overview.attention"), readAlerts, alerts, { wide: true, live: signal }),
     section(t("overview.desks"), () => get("parties", { limit: 30 }), ({ lines, next }) =>
       h("div", { class: "choices" },
         lines.sort((one, other) => one.name.localeCompare(other.name, "en", { numeric: true })).map((party) => account({ account: party.account, account_name: party.name })),
-        next && link(address("members"), t("all")))),
+        next && link(address("members"), t("all"))), { wide: true }),
   ]);
   return {
     title: t("menu.overview"),
-    body: [heading("", t("menu.overview")), numbers, h("div", { class: "sections" }, block("", plot, { wide: true }), stands, desks, block(t("overview.blocks"), list, { wide: true }))],
+    body: [heading("", t("menu.overview")), numbers, h("div", { class: "sections" }, stands, desks, block("", plot, { wide: true }), block(t("overview.blocks"), list, { wide: true }))],
   };
-}
-
-const readAlerts = () => Promise.all([get("exceptions"), get("views/money_supply"), get("views/breaks"), get("orders"), waitingDrafts(), refusedMessages()]);
-
-/** What needs somebody: each as a line that leads there. */
-function alerts([stuck, money, breaks, orders, drafts, messages]) {
-  const failing = stuck.lines.filter(({ line }) => line.settlement === "failing").length;
-  const counted = (kind, page, words, count, isMore) => count > 0 && [link(address(page), words), mark(kind, `${number(count)}${isMore ? "+" : ""}`)];
-  const items = [
-    counted("bad", "exceptions", t("overview.failing"), failing, stuck.next),
-    counted("warn", "exceptions", t("overview.stuck"), stuck.lines.length - failing, stuck.next),
-    counted("bad", "exceptions", t("messages"), messages.rows.length, messages.more),
-    ...money.lines.filter((line) => line.is_quarantined).map((line) => [asset(line.asset), mark("bad", t("quarantine"))]),
-    ...breaks.lines.map((line) => [asset(line.asset), mark("bad", t("overview.break"))]),
-    counted("warn", "orders", t("overview.orders"), orders.lines.filter((order) => !order.ended_at).length, orders.next),
-    counted("wait", "drafts", t("overview.drafts"), drafts.lines.length),
-  ].filter(Boolean);
-  return items.length ? h("ul", { class: "plain alerts" }, items.map((item) => h("li", {}, item))) : empty(mark("good", t("overview.nothing")));
 }
 
 /** `quiet`: milliseconds since the newest block. The rate is that of the last ten seconds, as far as they are known. */
@@ -83,6 +64,6 @@ function pulse(latest, quiet, status, { finality, lines }) {
     [t("height"), blockLink(newest.height), time(newest.time)],
     [t("overview.rate"), number(rate.toFixed(rate && rate < 10 ? 1 : 0)), t("overview.rate.note", { count: number(count), time: duration(span) })],
     [t("finality"), finality ? duration(1000 * finality.median_s) : "–", finality && t("finality.note", { count: finality.count })],
-    [t("validators"), link(address("network"), number(lines.length)), status.engine],
+    [t("validators"), link(address("network"), number(lines.length)), said("engine", status.engine)],
   ]);
 }

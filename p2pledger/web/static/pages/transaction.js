@@ -42,7 +42,7 @@ export const operationBlocks = (operations) => operations.map((each, place) =>
 const visible = (value) => String(value).replace(/\p{C}/gu, (found) => `\\u{${found.codePointAt(0).toString(16)}}`);
 
 /** Fields as they were written; lists and records inside stand in their own lines. */
-const fieldsOf = (fields) => record(Object.entries(fields).map(([name, value]) => [said("field", name), written(value)]));
+export const fieldsOf = (fields) => record(Object.entries(fields).map(([name, value]) => [said("field", name), written(value)]));
 
 function written(value) {
   if (Array.isArray(value)) return value.length ? value.map((each) => h("div", {}, written(each))) : "";

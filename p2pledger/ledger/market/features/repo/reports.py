@@ -47,7 +47,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             yield from repo_tasks(read, DueItem(row.next_ms, kind, key[1:33]), accounts)
 
 
-def _agreements_of(read: Reading, accounts: Iterable[bytes]) -> list[bytes]:
+def agreements_of(read: Reading, accounts: Iterable[bytes]) -> list[bytes]:
     keys = (key for account in accounts for key, _ in read.books.rows(AgreementOf, AgreementOf.prefix(account)))
     return sorted({key[33:65] for key in keys})
 
@@ -55,7 +55,7 @@ def _agreements_of(read: Reading, accounts: Iterable[bytes]) -> list[bytes]:
 def exposure(read: Reading) -> Iterator[Receivable]:
     """Yield the cash and the equivalent securities of running repos, their pledges, and debts."""
     books = read.books
-    own = (require_agreement(books, identifier) for identifier in _agreements_of(read, read.subjects))
+    own = (require_agreement(books, identifier) for identifier in agreements_of(read, read.subjects))
     for agreement in own if read.subjects else (row for _, row in books.rows(AgreementRow)):
         terms = agreement.terms
         if not read.scope.may_read_any((terms.by, terms.other)):
@@ -78,7 +78,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
     """Yield the remaining legs, margin, income and debts of open repos. One without an end date has no repurchase."""
     books = read.books
-    for agreement in _agreements_of(read, accounts):
+    for agreement in agreements_of(read, accounts):
         calendar = calendar_under(books, agreement)
         today = calendar.business_day_from(calendar.day_of(read.place.time_ms))
         last_days = []

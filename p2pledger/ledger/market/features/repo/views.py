@@ -36,7 +36,7 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.rates import rate_text
 
-__all__ = ["repo", "repo_tasks", "repos"]
+__all__ = ["agreement_line", "repo", "repo_line", "repo_tasks", "repos"]
 
 
 def repos(read: Reading, fields: Fields) -> Repos:
@@ -48,12 +48,12 @@ def repos(read: Reading, fields: Fields) -> Repos:
     lines: list[RepoLine] = []
     size = 0
     for identifier in sorted(each for each in known if each > after):
-        line = _agreement_line(read, require_agreement(books, identifier))
+        line = agreement_line(read, require_agreement(books, identifier))
         size += 2 + line.open_count + len(line.debts) + len(line.margin)
         if size > PAGE:
             return Repos(tuple(agreements), tuple(lines), agreements[-1].agreement)
         agreements.append(line)
-        lines += [_line(read, row) for row in repos_under(books, identifier)]
+        lines += [repo_line(read, row) for row in repos_under(books, identifier)]
     return Repos(tuple(agreements), tuple(lines), b"")
 
 
@@ -68,7 +68,7 @@ def repo(read: Reading, fields: Fields) -> Repos:
         raise NoView("unknown_repo", "there is no such repo")
     if not read.scope.may_read_any((row.seller, row.buyer)):
         raise read.scope.refusal(f"repo {row.id.hex()[:8]}")
-    return Repos((_agreement_line(read, require_agreement(read.books, row.agreement)),), (_line(read, row),), b"")
+    return Repos((agreement_line(read, require_agreement(read.books, row.agreement)),), (repo_line(read, row),), b"")
 
 
 def _repo_beginning(read: Reading, start: bytes) -> RepoRow | None:
@@ -81,7 +81,7 @@ def _repo_beginning(read: Reading, start: bytes) -> RepoRow | None:
     return found[0] if found else None
 
 
-def _line(read: Reading, row: RepoRow) -> RepoLine:
+def repo_line(read: Reading, row: RepoRow) -> RepoLine:
     day = row.end_day or calendar_under(read.books, row.agreement).day_of(read.place.time_ms)
     priced, text = row, _repo_text(read, row)
     if 0 < row.rate_day < day:
@@ -111,7 +111,7 @@ def _line(read: Reading, row: RepoRow) -> RepoLine:
     )
 
 
-def _agreement_line(read: Reading, row: AgreementRow) -> AgreementLine:
+def agreement_line(read: Reading, row: AgreementRow) -> AgreementLine:
     terms, books = row.terms, read.books
     margin = [
         MarginLine(each.account, each.asset, read.decimals(each.asset), each.units) for each in margin_of(books, terms)
