@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 from array import array
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Annotated, Any, Final
 
 from p2pledger import core
 from p2pledger.network.contents import concerns
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.operations import Names, operation_plain
@@ -100,7 +102,8 @@ class Transactions:
 
 @dataclass(frozen=True, slots=True)
 class TransactionAnswer:
-    """``transaction`` is null where it concerns others: then only its end is told."""
+    """``transaction`` is null if it concerns other parties: then only its outcome is given. ``signed_for`` lists the
+    readable accounts that it needed, and whose keys have signed it."""
 
     id: bytes
     code: str
@@ -109,6 +112,7 @@ class TransactionAnswer:
     block: BlockLine
     transaction: TransactionLine | None
     steps: tuple[Step, ...]
+    signed_for: tuple[bytes, ...] = ()
 
 
 def block_line(look: Look, height: int) -> BlockLine:
@@ -227,8 +231,22 @@ def transaction(look: Look, id: Digest) -> TransactionAnswer:
     _, batch, data = next(_signed(look, outcome.height, index))
     told = _line(look, codes, rules, index, data) if concerns(look.scope, data) else None
     steps = steps_of(look, look.block(outcome.height).header, batch)
+    signed_for = () if told is None else _signed_for(look.at(outcome.height - 1), data)
     words = Reason(outcome.code).title, sentence_of(outcome.code), outcome.rule
-    return TransactionAnswer(id, *words, block_line(look, outcome.height), told, steps)
+    return TransactionAnswer(id, *words, block_line(look, outcome.height), told, steps, signed_for)
+
+
+def _signed_for(look: Look, data: bytes) -> tuple[bytes, ...]:
+    """Return the readable accounts that a transaction needs, and of which a key has signed it."""
+    signed = SignedTransaction.decode(data, limit_bytes=len(data))
+    accounts = [signed.transaction.fee_payer]
+    with suppress(InvalidInput):  # It has more operations than the view takes.
+        accounts += look.view(
+            "signers", tuple([encode(each.values()) for each in signed.transaction.operations])
+        ).accounts
+    rows = {account: look.read.books.account(account) for account in accounts if look.scope.may_read(account)}
+    keys = set(signed.signers)
+    return tuple([account for account, row in rows.items() if row and any(key in keys for key, _ in row.policy.keys)])
 
 
 _TAG: Final = "Chain"

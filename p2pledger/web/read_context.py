@@ -131,8 +131,9 @@ class Look:
 
     def called(self, account: bytes) -> str:
         if account not in self._called:
-            party = self.read.books.row(Party, account)
-            self._called[account] = self._market_of(account) if party is None else party.name
+            books = self.read.books
+            row = books.asset(account) if len(account) == 16 else books.row(Party, account)
+            self._called[account] = self._market_of(account) if row is None else row.name
         return self._called[account]
 
     def _market_of(self, reference: bytes) -> str:

@@ -4,7 +4,7 @@
     ``..._ms``                     a moment in ISO 8601, UTC, under a name in _at (``time_ms``: time); null is none
     ``...day``                     a date
     bytes                          hexadecimal digits; assets, registers and instruments by their names
-    a party or a market            a second field in _name (for a list: _names); for a party's other accounts, in _owner
+    a party, market or asset       a second field in _name (for a list: _names); for a party's other accounts, in _owner
     an enumeration                 the name of its member, in lower case
 
 Statements of views follow these rules already, so a new one needs nothing here.
@@ -40,7 +40,7 @@ class Telling(Protocol):
     """What a record does not say itself."""
 
     def called(self, account: bytes) -> str:
-        """Return the name of the party or market with this identifier; empty if there is none."""
+        """Return the name of the party, market or asset with this identifier; empty if there is none."""
         ...
 
     def owner_name(self, account: bytes) -> str:
@@ -129,7 +129,7 @@ def _record(kind: type[Any], scoped: bool) -> _Shape:
         properties[name] = shape.schema
         may_be_named = name != "next" and hint in (bytes, tuple[bytes, ...])
         if may_be_named and hint is bytes:
-            named[f"{name}_name"] = {"type": "string", "description": f"The party or market that {name} identifies."}
+            named[f"{name}_name"] = {"type": "string", "description": "The name of the party, market or asset."}
             named[f"{name}_owner"] = {"type": "string", "description": f"The party that owns the account {name}."}
         elif may_be_named:
             named[f"{name}_names"] = {"type": "array", "items": {"type": "string"}}
@@ -158,7 +158,7 @@ def _record(kind: type[Any], scoped: bool) -> _Shape:
 def _name_beside(told: dict[str, Any], name: str, value: Any, telling: Telling) -> None:
     """A field of the record that has this name already comes later, and stands."""
     if type(value) is bytes:
-        if len(value) == 32 and (called := telling.called(value)):
+        if len(value) in (16, 32) and (called := telling.called(value)):
             told.setdefault(f"{name}_name", called)
         elif len(value) == 32 and (owner := telling.owner_name(value)):
             told.setdefault(f"{name}_owner", owner)

@@ -94,9 +94,11 @@ def activity(look: Look, limit: Limit = 200) -> Activity:
     heights = range(max(look.past.first_height, look.height - limit + 1), look.height + 1)
     proposed, signed, finalisations = Counter[str](), Counter[str](), 0
     delays_ms: defaultdict[str, list[int]] = defaultdict(list)
-    finality_ms = []
+    busy: list[tuple[str, int, int]] = []
+    empty: list[tuple[str, int, int]] = []
     for height in heights:
-        header = look.block(height).header
+        block = look.block(height)
+        header = block.header
         name, votes = look.validator(header.proposer), votes_of(look, header)
         proposed[name] += 1
         signed.update(vote.name for vote in votes if vote.has_signed)
@@ -104,8 +106,13 @@ def activity(look: Look, limit: Limit = 200) -> Activity:
         seen = read_timing(look.directory, height, header.id)
         was_fetched_later = look.past.genesis.engine == "simplex" and not seen.notarised_ms
         if seen.accepted_ms and not was_fetched_later:
-            delays_ms[name].append(seen.accepted_ms - header.time_ms)
-            finality_ms.append(seen.final_ms - header.time_ms)
+            sample = name, seen.accepted_ms - header.time_ms, seen.final_ms - header.time_ms
+            (busy if block.digests else empty).append(sample)
+    # After a halt or a jump of the clocks, empty blocks with old timestamps catch up. They measure no delay.
+    samples = busy or empty
+    for name, delay_ms, _ in samples:
+        delays_ms[name].append(delay_ms)
+    finality_ms = [each for *_, each in samples]
     seats = look.read.books.validators_in_force(look.block(look.height).header.epoch).members
     names = sorted({*proposed, *(seat.name for seat in seats)})
     lines = [NodeLine(name, proposed[name], signed[name], _delay(delays_ms[name])) for name in names]

@@ -38,6 +38,7 @@ class Web:
     """A server on this machine; ``get`` asks it for a resource."""
 
     address: str
+    pid: int = 0
 
     def ask(
         self, path: str, method: str = "GET", body: bytes | None = None, **headers: str
@@ -123,7 +124,7 @@ def served_apart(directory: Path) -> Iterator[Web]:
     command = [sys.executable, "-m", "p2pledger", "web", "--port", "0", "--directory", str(directory)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         try:
-            yield Web(process.stderr.readline().split()[2].rstrip("/."))
+            yield Web(process.stderr.readline().split()[2].rstrip("/."), process.pid)
         finally:
             process.send_signal(signal.SIGINT)
             assert "Traceback" not in process.communicate()[1]

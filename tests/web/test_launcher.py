@@ -1,14 +1,16 @@
 """The explorer that ``cluster up`` and ``demo`` bring along."""
 
 import json
+import os
 import re
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from tests.web.conftest import Web
+from tests.web.conftest import Web, served_apart
 
 pytestmark = pytest.mark.slow
 
@@ -40,3 +42,9 @@ def test_the_demonstration_does_too() -> None:
         finally:
             demo.terminate()
             assert "Traceback" not in demo.communicate()[1]
+
+
+def test_sighup_does_not_end_the_web_process(cluster) -> None:
+    with served_apart(cluster.directory) as web:
+        os.kill(web.pid, signal.SIGHUP)
+        assert web.get("validators/health")["unheard"] == []

@@ -41,7 +41,7 @@ def test_the_cash_ladder_has_trades_contracts_and_income(explorer: Web) -> None:
         (4, "70878.50", "0.00", "0.00"),
         (5, "0.00", "0.00", "30376.50"),
         (9, "0.00", "1000000.00", "0.00"),  # the loan is paid out
-        (29, "14970.00", "0.00", "0.00"),  # half a year of 3 % on 998,000
+        (29, "37459.50", "0.00", "0.00"),  # half a year of 3 % on 998,000, 1,500,000 bought and 700 sold
     ]
     assert (ladder["asset"], ladder["opening"], ladder["days"][-1]["balance"]) == (CASH, "10201255.00", "7768353.50")
     [borrower] = explorer.get("parties/broker-2/ladder?days=10")["lines"]

@@ -36,6 +36,7 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
         "draft": posted.id.hex(),
         "asset": BOND,
         "height": objects["block"],
+        "number": "1",
         "text": "broker",
         "first": "2020-01-01",
         "operation": "transfer",

@@ -2,11 +2,16 @@
 
 import { address } from "./address.js";
 import { h } from "./dom.js";
+import { time } from "./words.js";
 
 export const link = (target, ...children) => h("a", { href: target }, ...children);
 
 /** What somebody wrote. Isolated, so that marks of its direction of writing cannot turn the words around it. */
-export const text = (written) => (written ? h("bdi", {}, written) : null);
+export const text = (written) => (written ? h("bdi", { class: written.length <= 16 && "short" }, written) : null);
+
+/** A sentence of the ledger, with its timestamps in the reader's time zone. */
+export const sentence = (written) =>
+  (written ? h("bdi", {}, written.split(/(\d{4}-\d\d-\d\dT[\d:.]+Z)/).map((each, place) => (place % 2 && Date.parse(each) ? time(each) : each))) : null);
 
 /** An identifier by its first digits; pointed at, it is told whole. */
 export const short = (hex) => h("code", { title: hex }, hex.slice(0, 12));
@@ -18,7 +23,14 @@ export function account(record, field = "account") {
   return link(address("member", /^\.*$/.test(name ?? "") ? id : name), name ? text(name) : owner ? [text(owner), " ", h("code", { title: id }, id.slice(0, 6))] : short(id));
 }
 
+/** The accounts in a list field, one a line. */
+export const accounts = (record, field) =>
+  record[field].map((id, place) => h("div", {}, account({ account: id, account_name: record[`${field}_names`]?.[place] })));
+
 export const asset = (name) => (name ? link(address("instrument", name), name) : "–");
+
+/** The asset of a line, with the instrument's name below it. */
+export const namedAsset = (line) => [asset(line.asset), line.asset_name && h("span", { class: "why" }, text(line.asset_name))];
 
 export const instruction = (id, reference) => link(address("instruction", id), reference ? text(reference) : short(id));
 

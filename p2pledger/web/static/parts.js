@@ -220,6 +220,9 @@ const isNumber = (value) => value !== "" && !Number.isNaN(Number(value));
 const compare = (one, other) =>
   isNumber(one) && isNumber(other) ? Number(one) - Number(other) : order.compare(String(one ?? ""), String(other ?? ""));
 
+/** Rows in the order of a field. The API lists most things by identifier, which means nothing to a reader. */
+export const sortedBy = (rows, key) => rows.toSorted((one, other) => compare(key(one), key(other)));
+
 /** Reads a list by pages: `{rows, more}` for ``table``. `field` is that of the lines in the answer. */
 export async function pages(path, parameters = {}, field = "lines") {
   const answer = await get(path, parameters);

@@ -14,7 +14,10 @@ pytestmark = pytest.mark.slow
 
 PAGES = (
     "",
+    "?attention=margin_call",
     "?members",
+    "?repos",
+    "?proposals",
     "?member=broker-1",
     "?instructions",
     "?exceptions",
@@ -38,17 +41,20 @@ PAGES = (
 @pytest.mark.parametrize(
     ("query", "words"),
     [
-        ("", ["Overview", "Instructions that fail ✕ 1", "Orders of authority that stand ! 1", FUND]),
+        ("", ["Overview", "Failing instructions ✕ 1 SHORT-1", "Regulatory orders in force ! 1", FUND]),
+        ("", ["Margin calls ! 1 Repo · broker-5 → broker-6", "Pending proposals … 1", MARKUP]),
+        ("?repos", ["Pledged repo broker-5 → broker-6 10,000", "980,000.00", "Margin call"]),
+        ("?proposal=1", [MARKUP, "due_per_block", "CCDC 1 ✓ For", "1 of 4 seats have voted", "Time lock"]),
         ("?members", ["broker-1", "regulator", FUND]),
-        ("?member=broker-3", ["Cover what is missing", "LACK broker-3 lacks 500,000", "10,000,000.00"]),
+        ("?member=broker-3", ["Cover a shortfall", "LACK broker-3 lacks 500,000", "10,000,000.00"]),
         ("?member=broker-1", ["Cash ladder", "1,518,750.00", "Waiting for your signature", "DUE-1"]),
-        ("?exceptions", ["SHORT-1", "Fails", "UNMATCHED-1", "CMIS", "MSG-1", "DSEC", MARKUP]),
+        ("?exceptions", ["SHORT-1", "Failing", "UNMATCHED-1", "CMIS", "MSG-1", "DSEC", MARKUP]),
         ("?instruments", [BOND, "Government bond"]),
         (f"?instrument={SHARE}", [FUND, "3.13 %", "Freeze"]),
-        (f"?instrument={BOND}", ["Interest", "100.00 CNY@ICBC for each 100 × 3%"]),
-        ("?contracts=broker-2", ["Running", "broker-1 · broker-2"]),
-        ("?orders", ["Freeze", "broker-4", "CSRC", "stands"]),
-        ("?network", ["Votes and delays", " ms", "simplex", "CCDC", "Exchange market depository"]),
+        (f"?instrument={BOND}", ["Interest", "100.00 CNY@ICBC per 100 × 3%"]),
+        ("?contracts=broker-2", ["Active", "broker-1 · broker-2"]),
+        ("?orders", ["Freeze", "broker-4", "CSRC", "in force"]),
+        ("?network", ["Votes and delays", " ms", "Simplex BFT", "CCDC", "Exchange market depository"]),
     ],
 )
 def test_a_page_tells_what_there_is(page: Page, query: str, words: list[str]) -> None:
@@ -62,6 +68,7 @@ def test_a_trade_shows_in_its_block_and_on_a_page_of_its_own(page: Page, objects
     assert "broker-1 broker-2 100 CND100000017@CSDC" in page.text("table")
     page.open(f"?transaction={objects['transaction']}")
     assert "10,125.50" in page.text()
+    assert "Signed by broker-1 broker-2" in page.text()
     assert re.search(
         r"Block proposed .done. [-\d]+ [:\d]+\.\d{3}.* Final .done. [-\d]+ [:\d]+\.\d{3}", page.text(".timeline")
     )
@@ -71,8 +78,8 @@ def test_a_failed_instruction_says_why_who_lacks_what_and_what_can_be_done(page:
     page.open(f"?instruction={objects['instruction']}")
     told = page.text(".notice")
     assert "broker-3 lacks 500,000 CND100000017@CSDC" in told
-    assert "needs 1,500,000 CND100000017@CSDC, has 1,000,000 free" in told
-    assert "Get the missing securities in" in told
+    assert "needs 1,500,000 CND100000017@CSDC, has 1,000,000 available" in told
+    assert "Obtain or borrow the missing securities" in told
     assert page.text(".timeline .failed").startswith("Locked")
 
 
@@ -83,6 +90,23 @@ def test_a_contract_says_what_it_pays_in_both_languages(page: Page, objects: dic
     page.open(f"?contract={objects['contract']}&lang=zh")
     assert "每6个月" in page.text()
     assert page.run("return [document.documentElement.lang, document.title.slice(0, 2)]") == ["zh", "合约"]
+
+
+def test_a_repo_shows_how_its_margin_call_comes_about(page: Page, objects: dict[str, str]) -> None:
+    page.open(f"?repo={objects['repo']}")
+    assert re.search(r"Value pledged 950,850.00 CNY@ICBC Shortfall 29,\d{3}\.\d\d", page.text())
+
+
+def test_the_navigation_fits_one_line_and_reaches_every_list_by_keyboard(page: Page) -> None:
+    page.resize(1024)
+    page.open("?network")
+    rows = "return [...document.querySelectorAll('.pages')].map((row) => new Set([...row.children].map((a) => a.offsetTop)).size)"
+    assert page.run(rows) == [1, 1]
+    page.use("Oversight")
+    page.sees("Settlement fails")
+    page.run("document.querySelector('.pages [aria-current]').focus()")
+    page.use("Proposals")
+    page.sees("Settle more in a block")
 
 
 def test_what_users_wrote_stays_text(page: Page) -> None:
@@ -99,7 +123,7 @@ def test_search_finds_parts_of_names_and_suggests_what_is_near(page: Page) -> No
     page.open("?search=SHORT-1")
     assert page.text(".found").count("SHORT-1") == 2
     page.open("?search=CND100000018")
-    assert "Nothing fits" in page.text()
+    assert "No results" in page.text()
     assert BOND in page.text(".found")
 
 
@@ -116,7 +140,7 @@ def test_a_new_block_shows_by_itself(page: Page, market: Cluster) -> None:
 def test_the_past_is_a_part_of_the_address(page: Page) -> None:
     page.open("?member=broker-2&at=4")
     assert "1,000,000" in page.text()
-    assert "after block 4" in page.text(".past")
+    assert "as of block 4" in page.text(".past")
     assert page.run("return [...document.querySelectorAll('main a')].every((link) => link.search.includes('at=4'))")
     page.run("document.querySelector('.past a').click()")
     page.until("return !document.querySelector('.past') && !document.querySelector('main[aria-busy]')")

@@ -58,13 +58,23 @@ def test_the_explorer_shows_cycles_credit_and_the_default(report: Any, directory
         Web(page.address).reach(report["height"])
         page.resize(1280)
         page.open("?clearing")
-        assert "NET Cash and securities net 5" in page.text()
+        assert "NET Net cash and securities 5 net-broker-6" in page.text()
         assert "net-fund-1 net-broker-1 Credit line CNY@ICBC 25,000,000.00 0.00" in page.text()
         page.picture("clearing")
         page.go("?clearing=NET")
-        for words in ("Closed 95 94 1", "Nets of cycle 5", "3,800 0 -3,800", "Losses from net-broker-6"):
+        for words in (
+            "Closed 95 94 1",
+            "Net positions of cycle 5",
+            "3,800 0 -3,800",
+            "Losses from the default of net-broker-6",
+        ):
             assert words in page.text().replace("\N{MINUS SIGN}", "-")
         page.picture("clearing-market")
+        page.go("")
+        assert "Members in default ✕ 4" in page.text(".alerts")
+        assert "Uncovered losses ✕ 3" in page.text(".alerts")
+        page.go("?member=t2-broker-1")
+        assert "20,000.00 pledged as collateral in market T2" in page.text()
         assert [entry for entry in page.logged("browser") if entry["level"] == "SEVERE"] == []
 
 

@@ -4,9 +4,15 @@ import json
 import re
 from pathlib import Path
 
+from p2pledger.ledger.market.catalogue import FEATURES
+from p2pledger.ledger.market.features.repo.rows import RepoStatus
+from p2pledger.primitives.chain.genesis import ENGINES
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.repos import RepoKind
+from p2pledger.primitives.responses.governance import ProposalStatus
 from p2pledger.web.app import STATIC
+from p2pledger.web.attention import KINDS
 
 WORDS = {path.stem: json.loads(path.read_text()) for path in (STATIC / "words").glob("*.json")}
 SOURCE = "".join(path.read_text() for path in Path(STATIC).rglob("*.js"))
@@ -32,6 +38,10 @@ def test_every_word_that_a_page_wants_is_there_and_no_other() -> None:
 
 def test_what_the_ledger_names_has_words() -> None:
     names = {f"bucket.{bucket.name.lower()}" for bucket in Bucket} | {f"power.{power.name.lower()}" for power in Power}
+    names |= {f"attention.{kind}" for kind in KINDS} | {f"proposal.{status}" for status in ProposalStatus}
+    names |= {f"repo.{each.name.lower()}" for each in (*RepoKind, *RepoStatus)} | {f"engine.{each}" for each in ENGINES}
+    for each in (each.encumbrancers for each in FEATURES if isinstance(each.encumbrancers, tuple)):
+        names |= {f"for.{encumbrancer.name}" for encumbrancer in each}
     assert names <= set(WORDS["en"])
 
 

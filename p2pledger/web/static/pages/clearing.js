@@ -2,8 +2,8 @@
 
 import { address } from "../address.js";
 import { get } from "../api.js";
-import { account, asset, link, text } from "../links.js";
-import { block, empty, heading, mark, pages, section, table } from "../parts.js";
+import { account, accounts, asset, link, text } from "../links.js";
+import { block, empty, heading, mark, pages, section, sortedBy, table } from "../parts.js";
 import { number, said, t, time } from "../words.js";
 
 export default async function ({ id, parameters }) {
@@ -15,7 +15,7 @@ const what = () => ({ head: t("asset"), cell: (line) => asset(line.asset), by: (
 const numbers = (...fields) => fields.map((field) => ({ head: t(`clearing.${field}`), cell: (line) => number(line[field]), by: (line) => Number(line[field]), number: true }));
 const list = (caption, { rows, more }, columns) => (rows.length ? table({ caption, rows, more, columns }) : empty(t("clearing.none")));
 const given = (title, rows, columns) => block(title, list(title, { rows }, columns));
-const loaded = (title, path, parameters, columns) => section(title, () => pages(path, parameters), (page) => list(title, page, columns));
+const loaded = (title, path, parameters, columns) => section(title, () => pages(path, parameters), (page) => list(title, { ...page, rows: sortedBy(page.rows, (line) => line.account_name ?? line.creditor_name ?? line.market) }, columns));
 
 async function all() {
   const parts = await Promise.all([
@@ -23,6 +23,7 @@ async function all() {
       { head: t("clearing.market"), cell: (line) => link(address("clearing", line.market), text(line.market)) },
       { head: t("kind"), cell: (line) => said("netting", line.mode) },
       ...numbers("closed_cycles"),
+      { head: t("attention.default"), cell: (line) => (line.defaults.length ? accounts(line, "defaults") : null) },
     ]),
     loaded(t("clearing.limits"), "views/limits", {}, [
       who(t("account"), "account"),
@@ -40,6 +41,11 @@ async function market(name, chosen) {
   const { defaults = [], defaults_names: names = [] } = lines.find((line) => line.market === known) ?? {};
   const cycle = chosen ?? (cycles.find((line) => line.closed_at) ?? cycles[0])?.number;
   const parts = await Promise.all([
+    ...defaults.map((member, at) =>
+      loaded(t("clearing.losses", { who: names[at] || member.slice(0, 12) }), "views/losses", { market: name, member }, [
+        who(t("clearing.creditor"), "creditor"),
+        ...numbers("claim", "recovered", "loss", "owes"),
+      ])),
     given(t("clearing.cycles"), cycles, [
       { head: t("clearing.cycle"), cell: (line) => link(address("clearing", name, { cycle: line.number }), String(line.number)) },
       { head: t("clearing.closes"), cell: (line) => time(line.closing_at, { seconds: false }) },
@@ -58,11 +64,6 @@ async function market(name, chosen) {
       { head: t("state"), cell: (line) => (line.is_in_default ? mark("bad", t("clearing.in_default")) : mark("good", t("clearing.active"))), by: (line) => line.is_in_default },
       ...numbers("cap", "cover", "owes"),
     ]),
-    ...defaults.map((member, at) =>
-      loaded(t("clearing.losses", { who: names[at] || member.slice(0, 12) }), "views/losses", { market: name, member }, [
-        who(t("clearing.creditor"), "creditor"),
-        ...numbers("claim", "recovered", "loss", "owes"),
-      ])),
   ]);
   return { title: name, body: [heading(`${t("clearing.market")} · ${said("netting", mode)}`, text(name)), ...parts] };
 }

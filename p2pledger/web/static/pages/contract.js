@@ -3,8 +3,8 @@
 import { address, go, here } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, link, short, text } from "../links.js";
-import { block, empty, heading, mark, record, section, table } from "../parts.js";
+import { account, asset, link, sentence, short, text } from "../links.js";
+import { block, empty, heading, mark, record, section, sortedBy, table } from "../parts.js";
 import { columns } from "../plots.js";
 import { amount, language, number, said, t, time } from "../words.js";
 
@@ -22,7 +22,7 @@ export const contractTable = ({ lines }) =>
       { head: t("contract"), cell: (line) => link(address("contract", line.contract), short(line.contract)) },
       { head: t("between"), cell: (line) => [account(line, "by"), " · ", account(line, "other")] },
       { head: t("next_at"), cell: (line) => time(line.next_at, { seconds: false }), by: (line) => line.next_at ?? "" },
-      { head: t("state"), cell: (line) => [state(line.status), h("span", { class: "why" }, text(line.next))], by: (line) => line.status },
+      { head: t("state"), cell: (line) => [state(line.status), h("span", { class: "why" }, sentence(line.next))], by: (line) => line.status },
     ],
   }) : empty(t("desk.no_contracts"));
 
@@ -36,7 +36,7 @@ async function all(party) {
     title: t("menu.contracts"),
     body: [
       heading("", t("menu.contracts")),
-      h("nav", { class: "choices", "aria-label": t("contract.chosen") }, lines.map((each) =>
+      h("nav", { class: "choices", "aria-label": t("contract.chosen") }, sortedBy(lines, (each) => each.name).map((each) =>
         h("a", { href: address("contracts", each.name), "aria-current": each.name === party && "true" }, text(each.name)))),
       party ? await section("", () => get(`parties/${part(party)}/contracts`), contractTable) : empty(t("contract.chosen")),
     ],
@@ -55,7 +55,7 @@ async function one(id, assume) {
           [t("contract.by"), account(contract, "by")],
           [t("contract.other"), account(contract, "other")],
           [t("next_at"), time(contract.next_at)],
-          [t("what_happens"), text(contract.next)],
+          [t("what_happens"), sentence(contract.next)],
           [t("contract.owed"), contract.owed.length ? units(contract.owed) : null],
           [t("contract.pledged"), contract.pledged.length ? units(contract.pledged) : null],
           [t("identifier"), h("code", {}, contract.contract)],

@@ -3,7 +3,7 @@
 import { h } from "../dom.js";
 import { account, instruction, text } from "../links.js";
 import { retiredNote } from "../retired.js";
-import { empty, heading, mark, pages, section, table } from "../parts.js";
+import { empty, heading, mark, pages, section, sortedBy, table } from "../parts.js";
 import { instructionState } from "../states.js";
 import { language, said, t, time } from "../words.js";
 
@@ -45,10 +45,12 @@ const messageTable = ({ rows, more }) =>
     h("p", { class: "why" }, t("messages.next"), " ", h("code", {}, "p2pledger message --help")),
   ] : empty(mark("good", t("messages.none")));
 
+const newestFirst = (rows) => sortedBy(rows, ({ line }) => `${line.settle_day} ${line.reference}`).reverse();
+
 export default async function ({ page, signal }) {
   const title = t(`menu.${page}`);
-  const sections = page === "instructions" ? [section("", () => pages("instructions"), instructionTable(title, t("instructions.none")))] : [
-    section(t("desk.fails"), () => pages("exceptions"), instructionTable(title, mark("good", t("desk.no_fails"))), { wide: true, live: signal }),
+  const sections = page === "instructions" ? [section("", () => pages("instructions"), (found) => instructionTable(title, t("instructions.none"))({ ...found, rows: newestFirst(found.rows) }))] : [
+    section(t("menu.instructions"), () => pages("exceptions"), instructionTable(title, mark("good", t("desk.no_fails"))), { wide: true, live: signal }),
     section(t("messages"), refusedMessages, messageTable, { wide: true, live: signal }),
   ];
   return { title, body: [heading("", title), page === "instructions" && await retiredNote(), h("div", { class: "sections" }, await Promise.all(sections))] };

@@ -3,7 +3,7 @@
 
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, link, text } from "../links.js";
+import { account, asset, link, sentence, text } from "../links.js";
 import { address } from "../address.js";
 import { block, empty, figures, heading, mark, pages, record, section, table } from "../parts.js";
 import { shares } from "../plots.js";
@@ -116,7 +116,7 @@ const actionTable = ({ lines }) =>
       { head: t("record_day"), cell: (line) => line.record_day, by: (line) => line.record_day },
       { head: t("pays_on"), cell: (line) => time(line.pay_at, { seconds: false }), by: (line) => line.pay_at },
       { head: t("pays"), cell: (line) => [amount(line.amount, line.money), " ", t("per", { count: number(line.per) }), line.rate && ` × ${line.rate}`] },
-      { head: t("state"), cell: (line) => [said("action", line.status), h("span", { class: "why" }, text(line.next))] },
+      { head: t("state"), cell: (line) => [said("action", line.status), h("span", { class: "why" }, sentence(line.next))] },
     ],
   }) : empty(t("instrument.no_actions"));
 

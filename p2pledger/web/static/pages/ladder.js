@@ -10,7 +10,7 @@ const some = (value) => Number(value ?? 0) !== 0 && amount(value);
 
 export const ladders = ({ lines, left_out, left_out_bonds }) => [
   lines.length ? lines.map(ladder) : empty(t("ladder.none")),
-  left_out.length + left_out_bonds.length > 0 && h("p", { class: "notice" }, t("ladder.left_out"), left_out.map((id) => reference("contract", id)), left_out_bonds.map(asset)),
+  left_out.length + left_out_bonds.length > 0 && h("p", { class: "notice" }, t("ladder.left_out"), left_out.map((id) => reference("contract", id)), left_out_bonds.map((name) => asset(name))),
   h("p", { class: "why" }, t("ladder.note")),
 ];
 

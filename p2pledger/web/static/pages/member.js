@@ -3,8 +3,8 @@
 import { address } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, link, reference, referenced, text } from "../links.js";
-import { block, empty, figures, following, heading, mark, pages, section, table } from "../parts.js";
+import { account, link, namedAsset, reference, referenced, sentence, text } from "../links.js";
+import { block, empty, figures, following, heading, mark, pages, section, sortedBy, table } from "../parts.js";
 import { amount, duration, number, said, t, time } from "../words.js";
 import { contractTable } from "./contract.js";
 import { draftTable, waitingDrafts } from "./drafts.js";
@@ -25,7 +25,7 @@ async function all() {
       heading("", t("menu.members")),
       block("", table({
         caption: t("menu.members"),
-        rows,
+        rows: sortedBy(rows, (each) => each.name),
         more,
         columns: [
           { head: t("party"), cell: (each) => account({ account: each.account, account_name: each.name }), by: (each) => each.name },
@@ -41,7 +41,8 @@ async function all() {
 async function desk(who, signal) {
   const path = `parties/${part(who)}`;
   const load = () => Promise.all([get(`${path}/positions`), get(`${path}/tasks`), pages("exceptions", { party: who }), pages("due", { party: who }), waitingDrafts(who)]);
-  const [party, today] = await Promise.all([get(path), load()]);
+  const [party, today, markets] = await Promise.all([get(path), load(), get("markets")]);
+  const defaults = markets.lines.filter((line) => line.defaults.some((each) => party.accounts.includes(each)));
   const ahead = await Promise.all([
     section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
     section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true }),
@@ -54,6 +55,7 @@ async function desk(who, signal) {
     title: t("desk.title", { party: name }),
     body: [
       heading([t("desk"), party.roles.length > 0 && ` · ${party.roles.map((role) => said("role", role)).join(", ")}`], text(name),
+        defaults.map((line) => link(address("clearing", line.market), mark("bad", t("desk.default", { market: line.market })))),
         h("div", { class: "choices" }, link(address("statement", who), t("statement")), link(address("proofs", "", { account: who }), t("proof.get")))),
       following(signal, load, day, today),
       h("div", { class: "sections" }, ahead),
@@ -80,22 +82,22 @@ function day([held, tasks, stuck, due, drafts]) {
   ];
 }
 
-function taskTable({ lines, time: now }) {
+function taskTable({ party, lines, time: now }) {
   const left = (deadline) => Date.parse(deadline) - Date.parse(now);
   return table({
     caption: t("desk.tasks"),
     rows: lines,
     columns: [
       { head: t("task"), cell: (task) => taskLink(task), by: (task) => task.what },
-      { head: t("about"), cell: (task) => text(task.sentence) },
-      { head: t("account"), cell: (task) => account(task), by: (task) => task.account_name ?? "" },
+      { head: t("about"), cell: (task) => sentence(task.sentence) },
+      lines.some((task) => task.account !== party) && { head: t("account"), cell: (task) => account(task), by: (task) => task.account_name ?? "" },
       {
         head: t("until"),
         by: (task) => task.deadline_at ?? "9",
         cell: (task) => task.deadline_at && [time(task.deadline_at), h("span", { class: "why" },
           left(task.deadline_at) > 0 ? t("time_left", { time: duration(left(task.deadline_at)) }) : mark("bad", t("overdue")))],
       },
-    ],
+    ].filter(Boolean),
   });
 }
 
@@ -119,7 +121,7 @@ function positions(lines) {
     caption: t("desk.positions"),
     rows: lines,
     columns: [
-      { head: t("asset"), cell: (line) => asset(line.asset), by: (line) => line.asset },
+      { head: t("asset"), cell: namedAsset, by: (line) => line.asset },
       { head: t("account"), cell: (line) => account(line), by: (line) => line.account_name ?? line.account },
       { head: t("total"), cell: (line) => amount(line.total), by: (line) => line.total, number: true },
       { head: t("bucket.free"), cell: (line) => amount(free(line)), by: free, number: true },
@@ -132,7 +134,7 @@ const free = (line) => line.buckets.find((each) => each.bucket === "free")?.amou
 
 const setAside = (line) => [
   line.buckets.filter((each) => each.bucket !== "free").map((each) =>
-    h("div", {}, amount(each.amount), " ", said("bucket", each.bucket), each.reference && [" ", said("for", each.what), " ", referenced(each.what, each)])),
+    h("div", {}, amount(each.amount), " ", said("bucket", each.bucket), each.reference && [" ", each.reference_name ? [said("for", each.what), " ", referenced(each.what, each)] : reference(each.what, each.reference, said("for", each.what))])),
   line.orders.map((order) => h("div", {}, mark("warn", t("under_order")), " ", reference("order", order))),
 ];
 
@@ -142,8 +144,8 @@ const incomeTable = ({ lines }) =>
     rows: lines,
     columns: [
       { head: t("pays_on"), cell: (line) => time(line.pay_at, { seconds: false }), by: (line) => line.pay_at },
-      { head: t("asset"), cell: (line) => asset(line.asset), by: (line) => line.asset },
+      { head: t("asset"), cell: namedAsset, by: (line) => line.asset },
       { head: t("amount"), cell: (line) => amount(line.amount, line.money), by: (line) => line.amount, number: true },
-      { head: t("state"), cell: (line) => [line.is_fixed ? mark("good", t("fixed")) : mark("wait", t("estimated")), h("span", { class: "why" }, text(line.next))] },
+      { head: t("state"), cell: (line) => [line.is_fixed ? mark("good", t("fixed")) : mark("wait", t("estimated")), h("span", { class: "why" }, sentence(line.next))] },
     ],
   }) : empty(t("desk.no_income"));

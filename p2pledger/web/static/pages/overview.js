@@ -5,13 +5,14 @@ import { get } from "../api.js";
 import { h, renew } from "../dom.js";
 import { account, block as blockLink, link } from "../links.js";
 import { follow, keepFresh } from "../live.js";
-import { block, figures, heading, section } from "../parts.js";
+import { block, figures, heading, section, sortedBy } from "../parts.js";
 import { columns } from "../plots.js";
 import { duration, number, said, t, time } from "../words.js";
 import { alerts, readAlerts } from "./attention.js";
 import { blockTable } from "./blocks.js";
 
 const PLOTTED = 60;
+const DESKS = 20;
 const KEPT = 2000;
 const RATE_MS = 10_000;
 
@@ -42,10 +43,10 @@ export default async function ({ signal }) {
   const timer = setInterval(() => (signal.aborted || at() ? clearInterval(timer) : draw()), 500);
   const [stands, desks] = await Promise.all([
     section(t("overview.attention"), readAlerts, alerts, { wide: true, live: signal }),
-    section(t("overview.desks"), () => get("parties", { limit: 30 }), ({ lines, next }) =>
+    section(t("overview.desks"), () => get("parties", { limit: 200 }), ({ lines }) =>
       h("div", { class: "choices" },
-        lines.sort((one, other) => one.name.localeCompare(other.name, "en", { numeric: true })).map((party) => account({ account: party.account, account_name: party.name })),
-        next && link(address("members"), t("all"))), { wide: true }),
+        sortedBy(lines, (party) => party.name).slice(0, DESKS).map((party) => account({ account: party.account, account_name: party.name })),
+        lines.length > DESKS && link(address("members"), t("all"))), { wide: true }),
   ]);
   return {
     title: t("menu.overview"),

@@ -49,7 +49,7 @@ const failTable = ({ groups }) =>
       figure("count", number),
       worth(),
     ],
-  }) : empty(mark("good", t("desk.no_fails")));
+  }) : empty(mark("good", t("report.no_fails")));
 
 const venueTable = ({ lines }) =>
   lines.length ? table({

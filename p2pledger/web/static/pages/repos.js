@@ -3,7 +3,7 @@
 import { address } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, link, reference, text } from "../links.js";
+import { account, accounts, asset, link, reference, sentence, text } from "../links.js";
 import { block, empty, following, heading, mark, pages, record, section, table } from "../parts.js";
 import { amount, number, said, t, time } from "../words.js";
 
@@ -82,7 +82,7 @@ function view(answer) {
         [t("repo.end_day"), repo.end_day ?? t("repo.open_ended")],
         [t("repo.price"), some(repo.repurchase_price, money)],
         [t("repo.income_to"), account(repo, repo.income_to)],
-        [t("what_happens"), text(repo.next)],
+        [t("what_happens"), sentence(repo.next)],
         [t("repo.successors"), repo.successors.length ? repo.successors.map((each) => h("div", {}, reference("repo", each))) : null],
         [t("identifier"), h("code", {}, repo.repo)],
       ])),
@@ -105,7 +105,7 @@ function view(answer) {
         [t("repo.haircuts"), terms.eligible.map((each) => h("div", {}, asset(each.asset), " ", each.haircut))],
         [t("repo.threshold"), amount(terms.threshold, money)],
         [t("repo.grace_days"), String(terms.grace_days)],
-        [t("repo.publishers"), terms.publishers.map((each, place) => h("div", {}, account({ account: each, account_name: terms.publishers_names?.[place] })))],
+        [t("repo.publishers"), accounts(terms, "publishers")],
         [t("repo.max_price_age"), number(terms.max_price_age)],
         [t("repo.day_count"), `ACT/${terms.year_days}`],
         [t("calendar"), text(terms.calendar)],

@@ -4,7 +4,7 @@ import { address, go } from "../address.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { link, text } from "../links.js";
-import { block, empty, heading } from "../parts.js";
+import { block, empty, heading, sortedBy } from "../parts.js";
 import { said, t } from "../words.js";
 
 /** Kind of what was found -> the page about it. */
@@ -16,13 +16,13 @@ const addressOf = ({ kind, id, at }) => address(PAGES[kind], id, at ? { at } : {
 export default async function ({ id, signal }) {
   const { lines, suggestions = [] } = await get("search", { text: id });
   const list = (found) => h("ul", { class: "plain found" }, found.map((each) =>
-    h("li", {}, link(addressOf(each), text(each.title)), " ", h("small", {}, said("found", each.kind), each.detail && [" · ", text(each.detail)]))));
+    h("li", {}, link(addressOf(each), text(each.title)), " ", h("small", {}, said("found", each.kind), each.detail && [" · ", text(each.detail.replace(/^; /, ""))]))));
   if (lines.length === 1 && !signal.aborted) go(addressOf(lines[0]), { replace: true });
   return {
     title: t("search.title", { text: id }),
     body: [
       heading(t("search"), text(id)),
-      block("", lines.length ? list(lines) : [
+      block("", lines.length ? list(sortedBy(lines, (each) => each.title)) : [
         empty(t("search.none")),
         suggestions.length ? [h("h2", {}, t("search.near")), list(suggestions)] : h("p", { class: "prose" }, t("search.help")),
       ]),

@@ -2,7 +2,7 @@
 
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, block as blockLink, short, text } from "../links.js";
+import { account, accounts, block as blockLink, short, text } from "../links.js";
 import { block, heading, record } from "../parts.js";
 import { outcome } from "../states.js";
 import { blockSteps } from "../steps.js";
@@ -25,7 +25,8 @@ export default async function ({ id }) {
         block(t("transaction.way"), blockSteps(answer.steps)),
         transaction && block(t("transaction.who"), record([
           [t("paid_by"), account(transaction, "fee_payer")],
-          [t("signers"), transaction.signers.map((key) => h("div", {}, h("code", {}, key)))],
+          [t("signers"), answer.signed_for.length ? accounts(answer, "signed_for") : null],
+          [t("transaction.keys"), transaction.signers.map((key) => h("div", {}, short(key)))],
           [t("identifier"), h("code", {}, answer.id)],
         ])),
         transaction
