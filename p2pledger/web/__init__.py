@@ -1,19 +1,19 @@
-"""The ledger over HTTP: a process of its own beside a node (docs/integrating/http-api.md).
+"""The HTTP API: a separate process beside a node (docs/integrating/http-api.md).
 
-It reads the market from the index of the node and blocks from its block log, so whoever reads costs the node nothing.
-Only what needs the node itself goes there over a session: submission, simulation, proofs.
+It reads the node's index and block log directly, so readers cost the node nothing. Only submission, simulation, proofs
+and health use a session with the node.
 
-    records.py      records as JSON, and the schema of that JSON, from one walk over their fields
+    records.py      dataclasses as JSON, and their JSON schemas
     read_context.py the height, reader and deadline of a request
-    resources.py    how a question and its answer become a resource, and the list of all of them
-    market.py, chain.py, network.py, ...    the resources
-    openapi.py      their description, made from the same dataclasses
-    tokens.py       who asks
-    problems.py     what is wrong, as RFC 9457 says it
+    resources.py    how a handler becomes a resource
+    market.py, chain.py, attention.py, ...    the resources
+    openapi.py      their description, generated from the same dataclasses
+    tokens.py       bearer tokens
+    problems.py     errors as RFC 9457 problem details
     guard.py        hosts, origins, prefixes and limits
-    app.py          all of this as one application
+    app.py          the application
     serving.py      the process
-    launcher.py     the same process, started for a cluster or a demonstration
+    launcher.py     starts that process for a cluster or a demo
     static/         the explorer (docs/start/explorer.md)
 """
 

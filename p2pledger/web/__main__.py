@@ -1,6 +1,6 @@
-"""``python -m p2pledger.web FOLDER DESCRIPTOR``: the interface of a node on a socket that listens already.
+"""``python -m p2pledger.web FOLDER DESCRIPTOR``: serves a node's HTTP API on an inherited listening socket.
 
-``launcher.py`` starts it. It ends when its input does, so it never outlives who started it.
+``launcher.py`` starts it. It exits when its standard input closes, so it never outlives its parent.
 """
 
 from __future__ import annotations

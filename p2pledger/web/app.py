@@ -1,4 +1,4 @@
-"""The application: resources, their description, and the pages, behind one guard."""
+"""The ASGI application: resources, their OpenAPI description and the explorer's files, behind one guard."""
 
 from __future__ import annotations
 
@@ -87,19 +87,19 @@ RESOURCES: Final = (
     *views(),
 )
 _PATIENCE_S: Final = 5.0
-"""Beyond the time for an answer, for its turn."""
+"""The time that a request may wait in the queue, in addition to its time limit."""
 _MOST_WAITING: Final = 64
 
 
 class Answers:
-    """Answers are worked out in threads, ``at_once`` at a time; whoever would have to wait behind too many is told."""
+    """Computes responses in threads, ``at_once`` at a time, and rejects a request if the queue is full."""
 
     def __init__(self, shelf: Shelf, desk: Desk, tray: Tray, at_once: int) -> None:
         self._shelf, self._desk, self._tray = shelf, desk, tray
         self._limiter = trio.CapacityLimiter(at_once)
 
     async def read(self, resource: Resource, request: Request, token: Token | None) -> Response:
-        """What a resource says, of the height that is asked for."""
+        """Return a resource at the requested height."""
         given, at = _given(request), request.query_params.get("at", "")
         given.pop("at", None)
 
@@ -119,7 +119,7 @@ class Answers:
         return Response(body, 200, headers, "application/json")
 
     async def do(self, resource: Resource, request: Request, token: Token | None) -> Response:
-        """What comes of an errand."""
+        """Run a handler that does more than read, and return its response."""
         given, body = _given(request), await request.body()
 
         async def looking(do: Callable[[Look], Any]) -> Any:
@@ -143,17 +143,17 @@ class Answers:
         *,
         is_for_all: bool = False,
     ) -> Any:
-        """Does something with a look, in a thread, for as long as an answer may take."""
+        """Call a function with a read context, in a thread and within the time limit."""
 
         def work() -> Any:
             with self._shelf.past() as past, refusals():
                 return do(self._shelf.look(past, height_of(past, at, register), token, is_for_all=is_for_all))
 
         if self._limiter.statistics().tasks_waiting >= _MOST_WAITING:
-            raise Problematic("too many questions wait already", hint="Ask again in a second", code="busy")
+            raise Problematic("too many requests are queued", hint="Ask again in a second", code="busy")
         with trio.move_on_after(ANSWER_S + _PATIENCE_S):
             return await trio.to_thread.run_sync(work, limiter=self._limiter, abandon_on_cancel=True)
-        raise TooLong("this answer takes longer than it may", hint="Ask for less, or try again later")
+        raise TooLong("the request exceeds its time limit", hint="Ask for less, or try again later")
 
 
 def _mark_of(request: Request) -> Staleness | None:
@@ -171,7 +171,7 @@ def _given(request: Request) -> dict[str, str]:
 
 
 def _written(resource: Resource, answer: Any, look: Look, given: Mapping[str, str], request: Request) -> bytes:
-    """An answer as JSON, with its schema, and the state that it is about."""
+    """Return a response as JSON, with its schema and the state that it describes."""
     told = json_of(answer, look)
     if "next" in told:
         told["next"] = _next(resource, answer, given, look, quote(request.scope["path"], "/@%"))
@@ -182,7 +182,7 @@ def _written(resource: Resource, answer: Any, look: Look, given: Mapping[str, st
 
 
 def _next(resource: Resource, answer: Any, given: Mapping[str, str], look: Look, path: str) -> str | None:
-    """The address of the next page, of the same height; None where this is the last."""
+    """Return the URL of the next page at the same height; None on the last page."""
     if not answer.next:
         return None
     asked = {name: text for name, text in given.items() if f"{{{name}}}" not in resource.path}
@@ -191,7 +191,7 @@ def _next(resource: Resource, answer: Any, given: Mapping[str, str], look: Look,
 
 
 def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, *, at_once: int) -> ASGIApp:
-    """``at_once``: how many answers are worked out at the same time."""
+    """``at_once`` is the number of responses that are computed concurrently."""
     answers = Answers(shelf, desk, tray, at_once)
     network_id, node = shelf.network_id, shelf.config.name
 
@@ -200,7 +200,11 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
         if not scheme:
             return None
         if scheme.lower() != "bearer":
-            raise InvalidInput("this is no token", hint="Send Authorization: Bearer TOKEN", code="bad_token")
+            raise InvalidInput(
+                "the Authorization header has no bearer token",
+                hint="Send Authorization: Bearer TOKEN",
+                code="bad_token",
+            )
         return read_token(text.strip(), network_id=network_id, node=node, now_ms=time.time_ns() // 1_000_000)
 
     def answering(resource: Resource) -> Callable[[Request], Awaitable[Response]]:

@@ -1,4 +1,4 @@
-"""Blocks and their transactions, as people read them."""
+"""Blocks and their transactions, in readable notation."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ BlockName = Annotated[str, within(1, 64)]
 
 @dataclass(frozen=True, slots=True)
 class BlockLine:
-    """A final block. ``proposer`` is the name of the validator that made it. ``refused``: transactions of it that
-    changed nothing; null for those who may not read everything."""
+    """A final block. ``proposer`` is the validator's name. ``refused`` counts its refused transactions; it is null
+    unless the reader may read everything."""
 
     height: int
     id: bytes
@@ -77,8 +77,8 @@ class OperationLine:
 
 @dataclass(frozen=True, slots=True)
 class TransactionLine:
-    """``code`` says how it ended, ``reason`` the same in a sentence; ``refused_operation`` counts from 0. ``rule``
-    names what refused it, where more than the operation did."""
+    """``code`` is the outcome, and ``reason`` its description. ``refused_operation`` counts from 0. ``rule`` names the
+    rule or guard that refused it, if any."""
 
     index: int
     id: bytes
@@ -93,7 +93,7 @@ class TransactionLine:
 
 @dataclass(frozen=True, slots=True)
 class Transactions:
-    """Those of a block, in their order, as far as the reader may know them."""
+    """The transactions of a block that the reader may see, in order."""
 
     block: BlockLine
     lines: tuple[TransactionLine, ...]
@@ -136,12 +136,12 @@ def blocks(look: Look, after: Height = "", limit: Limit = 50) -> Blocks:
 
 def _number(text: str) -> int:
     if not re.fullmatch("[0-9]{1,18}", text):
-        raise InvalidInput(f"{text[:80]!r} is no height", hint="Give a whole number", code="bad_height")
+        raise InvalidInput(f"{text[:80]!r} is not a height", hint="Give a whole number", code="bad_height")
     return int(text)
 
 
 def height_named(look: Look, named: str) -> int:
-    """Of a block that is named by its height or identifier."""
+    """Return the height of a block that is given by height or identifier."""
     if re.fullmatch("[0-9a-fA-F]{64}", named):
         height = look.past.finals.height_of(bytes.fromhex(named))
         if height is None and bytes.fromhex(named) == look.past.genesis.block.id:
@@ -173,7 +173,7 @@ def block(look: Look, block: BlockName) -> BlockAnswer:
 
 
 def transactions(look: Look, block: BlockName, after: Height = "", limit: Limit = 100) -> Transactions:
-    """The transactions of a block, with their operations in words and how they ended."""
+    """The transactions of a block, with their operations and outcomes."""
     height, first = height_named(look, block), _number(after) + 1 if after else 0
     lines: list[TransactionLine] = []
     _, codes, rules = look.past.index.receipts(height)
@@ -187,7 +187,7 @@ def transactions(look: Look, block: BlockName, after: Height = "", limit: Limit 
 
 
 def _signed(look: Look, height: int, first: int = 0) -> Iterator[tuple[int, int, bytes]]:
-    """The signed transactions of a block from a number on, each behind its number and that of its batch."""
+    """Yield (number, batch number, signed bytes) of a block's transactions from ``first`` on."""
     index, genesis = 0, look.past.genesis
     for batch, digest in enumerate(look.block(height).digests):
         columns = core.scan_batch(look.past.finals.batch(digest), genesis.network_id, limits_of(genesis.parameters))
@@ -219,10 +219,10 @@ def operation_lines(operations: Iterable[Operation], names: Names) -> tuple[Oper
 
 
 def transaction(look: Look, id: Digest) -> TransactionAnswer:
-    """What became of a transaction, and its way there."""
+    """The outcome of a transaction, and the time of each step."""
     [outcome] = look.past.index.outcomes([id])
     if outcome is None or outcome.height > look.height:
-        hint = "It may still be on its way; above the height up to which it was valid it never comes"
+        hint = "It may still be pending. It cannot be included after the height until which it is valid"
         if look.past.index.base:
             hint += f". This node knows transactions from height {look.past.index.base + 1} on"
         raise InvalidInput(f"no final block has a transaction {id.hex()}", hint=hint, code="unknown_transaction")

@@ -1,4 +1,4 @@
-"""Which markets have netting terms. Their cycles, nets and losses are views."""
+"""The markets that have netting terms. Their cycles, nets and losses are views."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Contracts: what was agreed, in words, and what it will pay."""
+"""Contracts, with their term sheets and projected payments."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ class Words:
 
 @dataclass(frozen=True, slots=True)
 class SheetLine:
-    """One term of a contract. ``part``: of which inner contract; empty for the contract itself. ``formal`` is what
-    programs read."""
+    """One term of a contract. ``part`` names the inner contract, and is empty for the contract itself. ``formal`` is
+    the machine-readable value."""
 
     part: Words
     term: str
@@ -43,7 +43,7 @@ class SheetLine:
 
 @dataclass(frozen=True, slots=True)
 class FlowLine:
-    """What is to come. ``amount`` is what ``by`` gets of ``other``: less than 0 where he pays."""
+    """A projected payment. ``amount`` is positive if ``by`` receives it, and negative if ``by`` pays it."""
 
     time: str
     event: str
@@ -55,7 +55,8 @@ class FlowLine:
 
 @dataclass(frozen=True, slots=True)
 class ContractAnswer:
-    """``flows`` are empty, and ``unknown`` says why, where they depend on what nobody knows yet: ``assume`` says it."""
+    """If the payments depend on an unknown value, ``flows`` is empty and ``unknown`` names the value. The parameter
+    ``assume`` can supply it."""
 
     contract: ContractLine
     type: Words
@@ -69,8 +70,8 @@ def _words(said: Said) -> Words:
 
 
 def contract(look: Look, contract: Reference, assume: Annotated[str, within(0, 1_000)] = "") -> ContractAnswer:
-    """One contract with its term sheet and what it will pay. ``assume`` gives what is not known yet, such as
-    SHIBOR-3M=0.018, parted by commas."""
+    """One contract with its term sheet and projected payments. ``assume`` supplies unknown values, separated by commas,
+    such as SHIBOR-3M=0.018."""
     found: Contracts = look.view("contract_with_progress", contract)
     [line] = found.lines
     terms = Terms.decode(line.terms)
@@ -103,7 +104,7 @@ def _assumed(text: str) -> Observed:
 
 
 def projected(look: Look, line: ContractLine, terms: Terms, assumed: Observed) -> list[Event]:
-    """What is still to come of a contract, from the side of ``by``."""
+    """Return the remaining events of a contract, from the side of ``by``."""
     return reports.projected(
         look.read.books, terms, line.state, line.exercised, line.rules_version, assumed, line.progress
     )
@@ -115,7 +116,7 @@ def _flow(event: Event) -> FlowLine:
 
 
 def contracts(look: Look, who: Account) -> Contracts:
-    """The contracts of a party that have not ended, the next to be due first."""
+    """The open contracts of a party, by their next event."""
     found: Contracts = look.whole(Contracts, "contracts_page", who)
     return found
 

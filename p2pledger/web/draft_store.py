@@ -30,22 +30,22 @@ class Waiting:
 
 
 class Tray:
-    """``folder`` is made with the first draft. Any thread may use it."""
+    """``folder`` is created with the first draft. The store is thread-safe."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._changing = threading.RLock()
 
     def put(self, look: Look, proposer: bytes, draft: Draft) -> Waiting:
-        """Keeps a draft, with the signatures that other copies of it had here. InvalidInput ``wrong_network`` or
-        ``expired``; Problematic ``too_many_drafts`` or ``not_stored``."""
+        """Store a draft, merging the signatures of a stored copy. InvalidInput ``wrong_network`` or ``expired``;
+        Problematic ``too_many_drafts`` or ``not_stored``."""
         draft.check(look.past.genesis.network_id, look.height)
         with self._changing:
             if known := self.waiting(look, draft.id):
                 proposer, draft = known[0].proposer, known[0].draft.merge(draft)
             elif self._is_full(proposer) and self.waiting(look) and self._is_full(proposer):  # Reading clears it up.
                 hint = f"Send or decline some. There is room for {MOST_DRAFTS_EACH} of a party, {MOST_DRAFTS:,} in all"
-                raise Problematic("too many drafts wait here", hint=hint, code="too_many_drafts")
+                raise Problematic("too many drafts are stored", hint=hint, code="too_many_drafts")
             try:
                 self._folder.mkdir(mode=0o700, exist_ok=True)
                 (self._folder / proposer.hex()).mkdir(exist_ok=True)
@@ -57,7 +57,7 @@ class Tray:
         return Waiting(proposer, draft)
 
     def waiting(self, look: Look, identifier: bytes = b"") -> list[Waiting]:
-        """The drafts that can still settle, or the one with this identifier. The files of the others go."""
+        """Return the drafts that can still settle, or the one with this identifier. Delete the files of ended ones."""
         found = []
         with self._changing:
             for path in self._files(identifier):

@@ -1,7 +1,7 @@
-"""Drafts: transactions that wait here while people sign them one after the other.
+"""Drafts: transactions that collect signatures at this node.
 
-Who has to sign is asked of the ledger, whatever an uploaded file claims. Only one of these signers may leave a draft
-here or decline it. Whoever may read one of their accounts sees it. No secret key ever comes to this process.
+The ledger determines the signers, whatever an uploaded file claims. Only a signer may add or decline a draft. Readers
+of a signer's account see it. This process never receives a secret key.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ from p2pledger.web.submitting import OutcomeAnswer, Seconds, delivered
 __all__ = ["RESOURCES"]
 
 _MOST_OPERATIONS: Final = 256
-_TOKEN: Final = "the token of one who has to sign: p2pledger web token --as NAME"
+_TOKEN: Final = "a signer's token: p2pledger web token --as NAME"
 
 
 @dataclass(frozen=True, slots=True)
 class SignerLine:
-    """An account that has to sign. ``keys`` are those whose signatures count and are not there yet."""
+    """An account that must sign. ``keys`` lists its keys that have not signed yet."""
 
     account: bytes
     has_signed: bool
@@ -47,8 +47,8 @@ class SignerLine:
 
 @dataclass(frozen=True, slots=True)
 class DraftAnswer:
-    """A transaction that waits for signatures. ``message`` is what a key has to sign (Ed25519). ``valid_until`` is a
-    height; ``max_fee`` is in smallest units of the native money."""
+    """A transaction that awaits signatures. Keys sign ``message`` (Ed25519). ``valid_until`` is a height, and
+    ``max_fee`` is in native money."""
 
     id: bytes
     proposer: bytes
@@ -86,7 +86,7 @@ def _one(errand: Errand, look: Look, identifier: bytes) -> Waiting:
     for found in _visible(errand, look, identifier):
         return found
     hint = "It may have been sent or declined, or have expired"
-    raise InvalidInput(f"no draft {identifier.hex()} waits here for you", hint=hint, code="unknown_draft")
+    raise InvalidInput(f"no draft {identifier.hex()} is visible to you here", hint=hint, code="unknown_draft")
 
 
 def _signer(found: Draft, keys: Collection[bytes]) -> bytes | None:
@@ -96,7 +96,7 @@ def _signer(found: Draft, keys: Collection[bytes]) -> bytes | None:
 
 
 async def drafts(errand: Errand, who: Annotated[Account, OPTIONAL] = b"") -> Drafts:
-    """The drafts that wait here; ``who``: for the signature of this party or account."""
+    """The drafts at this node. With ``who``, those that await the signature of that party or account."""
 
     def listed(look: Look) -> Drafts:
         lines = [_answer(one) for one in _visible(errand, look)]
@@ -109,7 +109,7 @@ async def drafts(errand: Errand, who: Annotated[Account, OPTIONAL] = b"") -> Dra
 
 
 async def draft(errand: Errand, id: Digest) -> DraftAnswer:
-    """One draft, in words, and who has yet to sign it."""
+    """One draft, with its operations and missing signatures."""
     return await errand.look(lambda look: _answer(_one(errand, look, id)))
 
 
@@ -119,8 +119,8 @@ async def draft_file(errand: Errand, id: Digest) -> File:
 
 
 async def propose(errand: Errand) -> DraftAnswer:
-    """Leave a draft for others to sign: the file of one, or in JSON the operations that it shall have. It needs the
-    token or the signature of one who has to sign. A copy of a draft that is here adds its signatures."""
+    """Add a draft, as a draft file or as JSON operations. It needs the token or signature of a signer. A copy of a
+    stored draft adds its signatures."""
     made = None
     if errand.body.removeprefix(b"\xef\xbb\xbf").lstrip()[:1] in (b"{", b"["):
         made = await errand.desk.drafted(await errand.look(lambda look: _operations(look, errand.body)))
@@ -133,7 +133,7 @@ async def propose(errand: Errand) -> DraftAnswer:
         signer = _signer(found, [look.scope.key]) or _signer(found, found.signatures)
         if signer is None:
             hint = f"Sign the file first, or send {_TOKEN}"
-            raise InvalidInput("only its signers may leave a draft here", hint=hint, code="not_entitled")
+            raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
         return _answer(errand.tray.put(look, holder_of(look.read.books, signer), found))
 
     return await errand.look(keep)
@@ -170,21 +170,23 @@ def _operations(look: Look, body: bytes) -> list[tuple[str, dict[str, Any]]]:
         json.dumps(found, ensure_ascii=False).encode()  # JSON can write half of a character, and UTF-8 cannot.
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         hint = 'Write {"operations": [{"operation": "transfer", "fields": {"source": "broker-1", ...}}]}'
-        raise InvalidInput("these are no operations", why=ascii(error)[:200], hint=hint, code="malformed") from None
+        raise InvalidInput(
+            "the body is not a list of operations", why=ascii(error)[:200], hint=hint, code="malformed"
+        ) from None
     if look.scope.key == NO_KEY:
-        raise InvalidInput("only its signers may leave a draft here", hint=f"Send {_TOKEN}", code="not_entitled")
+        raise InvalidInput("only its signers may add a draft", hint=f"Send {_TOKEN}", code="not_entitled")
     for _, fields in found:
         # The node would look a reference up with its operator's rights, and so tell of the trades of others.
         if INSTRUCTION in fields and not look.scope.reads_all:
             named = str(fields[INSTRUCTION])
             if not re.fullmatch("[0-9a-fA-F]{64}", named):
                 hint = "In a closed network give the 64 digits; /api/v1/instructions?reference= finds them"
-                raise InvalidInput(f"{named[:80]!r} is no identifier", hint=hint, code="bad_field")
+                raise InvalidInput(f"{named[:80]!r} is not an identifier", hint=hint, code="bad_field")
     return found
 
 
 async def sign(errand: Errand, id: Digest, key: PublicKey, signature: Signature) -> DraftAnswer:
-    """Add a signature to a draft, made elsewhere by this key over its message."""
+    """Add a signature that this key has made over the draft's message."""
 
     def add(look: Look) -> DraftAnswer:
         found = _one(errand, look, id)
@@ -195,7 +197,7 @@ async def sign(errand: Errand, id: Digest, key: PublicKey, signature: Signature)
 
 
 async def decline(errand: Errand, id: Digest) -> DraftAnswer:
-    """Take a draft away from here, as one of its signers. Signatures in copies stay valid until it expires."""
+    """Remove a draft, as one of its signers. Signatures in copies stay valid until it expires."""
 
     def remove(look: Look) -> DraftAnswer:
         found = _one(errand, look, id)
@@ -208,7 +210,7 @@ async def decline(errand: Errand, id: Digest) -> DraftAnswer:
 
 
 async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnswer:
-    """Hand in a draft that all have signed, and wait so many seconds until it is final."""
+    """Submit a fully signed draft, and wait up to ``seconds`` for finality."""
     return await delivered(errand, await errand.look(lambda look: _one(errand, look, id).draft.signed), seconds)
 
 

@@ -1,8 +1,7 @@
-"""What every request passes first: hosts, origins, prefixes and sizes.
+"""Checks the host, origin, prefix and size of every request.
 
-A page of somebody else that an operator has open must neither read nor submit through his browser. Browsers say in
-``Origin`` and ``Sec-Fetch-Site`` whose page asks. A name that was pointed at this machine after the page came from it
-(DNS rebinding) shows in ``Host``: there an address is always good, a name only if this process was told it.
+A third-party page must not read or submit through an operator's browser. ``Origin`` and ``Sec-Fetch-Site`` identify
+such requests. Against DNS rebinding, ``Host`` must be an IP address or a configured name.
 """
 
 from __future__ import annotations
@@ -28,10 +27,10 @@ __all__ = ["Guard", "Reach"]
 MOST_BODY_BYTES: Final = 1_048_576
 _BODY_WITHIN_S: Final = 20.0
 _MOST_OPEN: Final = 512
-"""Requests that are being answered, streams included."""
+"""The maximum number of open requests, including streams."""
 _PREFIX: Final = re.compile(r"(/[A-Za-z0-9._~-]+)*")
 _HEADERS: Final = {
-    # Nothing foreign is loaded, and nobody shows these pages inside of his.
+    # Load nothing from other origins, and forbid framing.
     "Content-Security-Policy": (
         "default-src 'self'; img-src 'self' data: blob:; object-src 'none'; base-uri 'none'; form-action 'self'; "
         "frame-ancestors 'none'"
@@ -45,8 +44,8 @@ _HEADERS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """Under which names and where this interface is reached. ``proxies``: addresses whose ``X-Forwarded-Prefix`` and
-    ``X-Forwarded-For`` are believed. ``members_only``: nobody reads without the token of a member."""
+    """The host names and path prefix of the API. ``proxies``: the addresses whose ``X-Forwarded-Prefix`` and
+    ``X-Forwarded-For`` are trusted. ``members_only``: every reader needs a member's token."""
 
     names: Collection[str] = ()
     prefix: str = ""
@@ -55,10 +54,10 @@ class Reach:
 
     @classmethod
     def of(cls, names: Collection[str], prefix: str, proxies: Collection[str], *, members_only: bool = False) -> Reach:
-        """From what somebody has written. InvalidInput for a prefix that is no path."""
+        """Parse the command-line options. InvalidInput if the prefix is not a path."""
         path = f"/{prefix.strip('/')}".rstrip("/")
         if not _PREFIX.fullmatch(path):
-            raise InvalidInput(f"{prefix!r} is no path", hint="Write it as /ledger", code="bad_prefix")
+            raise InvalidInput(f"{prefix!r} is not a path", hint="Write it as /ledger", code="bad_prefix")
         return cls(names, path, proxies, members_only)
 
     def is_host(self, host: str) -> bool:
@@ -94,7 +93,7 @@ class Reach:
 
 
 class Guard:
-    """Around the application."""
+    """ASGI middleware that applies the checks and adds security headers."""
 
     def __init__(self, app: ASGIApp, reach: Reach) -> None:
         self._app, self._reach = app, reach
@@ -137,13 +136,15 @@ class Guard:
         host = headers.get("host", "")
         if not self._reach.is_host(host):
             hint = "Use its address, or start it with: p2pledger web --name " + (host.partition(":")[0] or "NAME")
-            raise Problematic(f"this interface is not called {host[:80]!r}", hint=hint, code="foreign_host")
+            raise Problematic(
+                f"this server does not accept the host name {host[:80]!r}", hint=hint, code="foreign_host"
+            )
         origin = headers.get("origin")
         is_foreign = origin is not None and origin.partition("://")[2] != host
         site, mode = headers.get("sec-fetch-site", "none"), headers.get("sec-fetch-mode", "")
         if is_foreign or (site not in ("none", "same-origin") and mode != "navigate"):
-            hint = "Ask from the explorer of this interface, or from a program"
-            raise Problematic("pages of others may not ask here", hint=hint, code="foreign_origin")
+            hint = "Use this server's explorer, or a program"
+            raise Problematic("cross-origin requests are not allowed", hint=hint, code="foreign_origin")
         if self._open > _MOST_OPEN:
             raise Problematic("too many requests are open", hint="Ask again in a second", code="busy")
         length = headers.get("content-length", "0")
@@ -157,7 +158,7 @@ def _too_large() -> Problematic:
 
 
 class _Body:
-    """Counts what comes, and does not wait for ever."""
+    """Limits the size and duration of a request body."""
 
     def __init__(self, receive: Receive) -> None:
         self._receive = receive
@@ -175,4 +176,4 @@ class _Body:
             if self._left_bytes < 0:
                 raise _too_large()
             return message
-        raise Problematic("the request did not come to its end", hint="Send it again", code="late_request")
+        raise Problematic("the request body did not arrive in time", hint="Send it again", code="late_request")

@@ -1,4 +1,4 @@
-"""Settlement instructions: all of them, those that are open, those that need somebody, and one with its steps."""
+"""Settlement instructions: lists, the exceptions queue, and one instruction with its lifecycle."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ Word = Annotated[str, within(0, 35)]
 AfterDue = Annotated[bytes, within(0, 41)]
 QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
 IN_TIME: Final = ("", "FUTU", "CYCL")
-"""Codes of instructions that only wait for their time."""
+"""The reason codes of instructions that only wait for their settlement time."""
 
 
 @dataclass(frozen=True, slots=True)
 class InstructionAnswer:
-    """``forecast`` says what settling it would give; null once that is done. ``steps`` are those that it has reached,
-    of entry, matched, irrevocable and final. ``block_steps`` are those of the block that settled it. ``retired``: it
-    has left the state, and ``/records`` proves it."""
+    """``forecast`` is the outcome if it settled now; null once it has ended. ``steps`` are the steps reached, out of
+    entry, matched, irrevocable and final. ``block_steps`` are those of its settlement block. If ``retired``, it has
+    left the state, and ``/records`` proves it."""
 
     instruction: InstructionReasons
     forecast: Forecast | None
@@ -56,11 +56,11 @@ def instructions(
     after: Annotated[Reference, OPTIONAL] = b"",
     limit: Limit = 100,
 ) -> ReasonList:
-    """Instructions, each with why it is where it is: those in which ``party`` takes part, that ``by`` made, that have
-    this reference, this status of settlement (pending, failing, settled) or this code."""
+    """Instructions with their reasons, filtered by participating ``party``, instructing party (``by``), reference,
+    settlement status (pending, failing or settled) or reason code."""
     if settlement not in ("", "pending", "failing", "settled"):
         hint = "Write pending, failing or settled"
-        raise InvalidInput(f"{settlement!r} is no status of settlement", hint=hint, code="bad_field")
+        raise InvalidInput(f"{settlement!r} is not a settlement status", hint=hint, code="bad_field")
     lines: list[ReasonLine] = []
     while True:
         page: ReasonList = look.view("instruction_list", party, by, reference, after, limit)
@@ -73,8 +73,8 @@ def instructions(
 
 
 def open_of(look: Look, accounts: Collection[bytes], after: bytes = b"") -> Iterator[tuple[bytes, InstructionReasons]]:
-    """The open trades that the reader may know, each once, with its key in the queue of due work. With ``accounts``
-    only theirs, as their own side instructed them. Settled instructions have left that queue, so they cost nothing."""
+    """Yield each readable open trade once, with the key of its scheduled task. With ``accounts``, only theirs, as their
+    side instructed them. Settled instructions have no task, so they cost nothing."""
     books = look.read.books
     keys: Iterable[bytes] = (key for key, _ in queries.rows(look.read.version, Table.DUE, after=after or None))
     if accounts and look.read.has_indexes:
@@ -110,18 +110,18 @@ def _queue(look: Look, party: bytes, after: bytes, limit: int, *, is_stuck: bool
 
 
 def exceptions(look: Look, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
-    """Trades that fail or need somebody, each once and with its reason, the most urgent first."""
+    """Failing, unmatched and blocked trades with their reasons, each once, the most urgent first."""
     return _queue(look, party, after, limit, is_stuck=True)
 
 
 def due(look: Look, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
-    """Trades that only wait for their time, each once, the next to settle first."""
+    """Trades that only await their settlement time, each once, the earliest first."""
     return _queue(look, party, after, limit, is_stuck=False)
 
 
 def instruction(look: Look, instruction: Annotated[str, within(1, 64)]) -> InstructionAnswer:
-    """One instruction, by its identifier or reference: its steps, why it is where it is for each side, who lacks what,
-    and what settling it would give."""
+    """One instruction by identifier or reference, with its lifecycle, each side's reason code, any shortfall, and a
+    settlement forecast."""
     identifier = instruction_named(look, instruction)
     height, found = look.view_at("instruction_reasons", identifier)
     line, steps = found.told.line, [moment for moment in found.told.moments if moment.height]
@@ -136,7 +136,7 @@ def instruction(look: Look, instruction: Annotated[str, within(1, 64)]) -> Instr
 
 
 def _matched(look: Look, identifier: bytes, last: int) -> MomentLine:
-    """The row does not say when it was matched, but its past does."""
+    """Find the height of matching in the row's history, since the row does not record it."""
 
     def is_matched(height: int) -> bool:
         row = Books(look.past.index.at(height)).row(InstructionRow, identifier)

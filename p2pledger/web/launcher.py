@@ -42,9 +42,9 @@ def require_installed() -> None:
 
 
 def folder_of(directory: Path, node: str = "") -> Path:
-    """The folder of the node that keeps an index: of a cluster's (``node``: of this name), or the directory itself.
+    """Return the folder of a node with an index: the directory itself, or a cluster's node (``node``, if given).
 
-    InvalidInput ``no_index`` where there is none.
+    InvalidInput ``no_index`` if there is none.
     """
     folders = [directory] if (directory / CONFIG_FILE).is_file() else sorted((directory / "nodes").glob("*"))
     for folder in folders:
@@ -60,7 +60,7 @@ def folder_of(directory: Path, node: str = "") -> Path:
 
 
 def listening_on(host: str, port: int) -> socket.socket:
-    """InvalidInput ``no_port`` where the address cannot be had."""
+    """InvalidInput ``no_port`` if the address cannot be bound."""
     try:
         family = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][0]
         return socket.create_server((host, port), family=family, backlog=_BACKLOG)

@@ -1,9 +1,8 @@
-"""Blocks and events as they happen: Server-Sent Events that go on where somebody stopped.
+"""Blocks and account events as resumable Server-Sent Events.
 
-Each event has an identifier, which is a place in the chain. A browser that was away gives the last one that it has got
-(``Last-Event-ID``) and gets all that came after it, each once, in order. Nothing is kept for a reader who is slow or
-away: what he has not fetched stays in the index. The event ``stale`` says that the node is not current, so that silence
-means nothing, and ``current`` that it is again.
+An event's identifier is a position in the chain. A client that reconnects with ``Last-Event-ID`` gets every later event
+once, in order. Nothing is buffered for a slow client, since events come from the index. The event ``stale`` reports
+that the node is not current, so silence means nothing; ``current`` reports its recovery.
 
 When all streams are taken, each client address is limited to an equal share: a newcomer displaces the newest stream of
 the address that has most. So one client cannot shut others out, and many behind one address can still use free streams.
@@ -42,7 +41,7 @@ MOST_STREAMS: Final = 256
 _LOOK_EVERY_S: Final = 0.1
 _HEARTBEAT_S: Final = 15.0
 _BLOCKS: Final = 200
-"""Most blocks that are read together."""
+"""The maximum number of blocks in one read."""
 _EVENTS: Final = 1_000
 _WHOLE_BLOCK: Final = 2**32
 """More than an account has entries in any block."""
@@ -50,7 +49,7 @@ _WHOLE_BLOCK: Final = 2**32
 
 @dataclass(frozen=True, slots=True)
 class _Asked:
-    """Whose events somebody wants, if any, and as whom he reads."""
+    """The account whose events are requested, if any, and the reader's token."""
 
     account: bytes
     token: Token | None
@@ -68,7 +67,7 @@ class _Stream(Response):
         self.init_headers({"Cache-Control": "no-store", "X-Accel-Buffering": "no"})
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        async def until_he_leaves() -> None:
+        async def until_disconnect() -> None:
             with suppress(Problematic):
                 while (await receive())["type"] != "http.disconnect":
                     pass
@@ -80,14 +79,14 @@ class _Stream(Response):
         with self._place:
             await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(until_he_leaves)
+                nursery.start_soon(until_disconnect)
                 await self._tell(write)
                 await write("")
                 nursery.cancel_scope.cancel()
 
 
 class Live:
-    """Streams for as many readers as there may be. ``run`` tells them of news."""
+    """Serves the streams. ``run`` wakes them for new blocks."""
 
     def __init__(self, shelf: Shelf, watch: Watch | None = None) -> None:
         self._shelf = shelf
@@ -100,7 +99,7 @@ class Live:
         self._is_over = False
 
     async def run(self) -> None:
-        """Looks for new blocks while somebody waits for them."""
+        """Poll for new blocks while a stream is open."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._look_for_blocks)
             nursery.start_soon(self._look_for_marks)
@@ -127,7 +126,7 @@ class Live:
                     self._tell()
 
     def end(self) -> None:
-        """All streams end, so that the process can."""
+        """End all streams, so that the process can exit."""
         self._is_over = True
         self._tell()
 
@@ -136,7 +135,7 @@ class Live:
         news.set()
 
     async def stream(self, request: Request, token: Token | None, client: str = "") -> Response:
-        """The response, once its first part is there: whoever may not read it, or asks wrongly, is told by status."""
+        """Read the first part before responding, so that a refusal becomes an HTTP status."""
         for name in request.query_params:
             if name not in ("account", "after"):
                 raise InvalidInput(
@@ -203,7 +202,7 @@ class Live:
             return _Asked(account, token), position
 
     def _read(self, asked: _Asked, position: Position) -> tuple[str, Position]:
-        """What came behind a position, as text, and the position behind that."""
+        """Return the events after a position as text, and the new position."""
         with self._shelf.past() as past:
             newest = past.index.height
             if newest < position.height:
@@ -212,7 +211,7 @@ class Live:
             there = (past.index.block_at(position.height) or b"").hex()
             if not there.startswith(position.block.hex()):
                 what = f"event {position.height}-{position.block.hex()} is not of this chain"
-                hint = "Begin anew, without Last-Event-ID"
+                hint = "Reconnect without Last-Event-ID"
                 raise InvalidInput(
                     what, why=f"block {position.height} is {there[:16]}", hint=hint, code="foreign_cursor"
                 )

@@ -1,4 +1,4 @@
-"""What there is on the market, and who has what."""
+"""Instruments, their holders, and parties."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ AfterAsset = Annotated[AssetName, OPTIONAL]
 
 @dataclass(frozen=True, slots=True)
 class InstrumentLine:
-    """An instrument in a register, or money. ``outstanding`` is what holders have of it in this register."""
+    """An instrument in a register, or a money. ``outstanding`` is the total held in this register."""
 
     asset: bytes
     kind: AssetKind
@@ -44,7 +44,7 @@ class Instruments:
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """What the depository says of an instrument, and the issuer has signed."""
+    """The reference data of an instrument, signed by its depository and issuer."""
 
     status: str
     nature: str
@@ -66,7 +66,7 @@ class InstrumentAnswer:
 
 @dataclass(frozen=True, slots=True)
 class Holder:
-    """``free`` can be used; ``locked`` stands in other buckets, or under a controller."""
+    """``free`` is available. ``locked`` is encumbered or under a controller."""
 
     account: bytes
     free: int
@@ -84,8 +84,8 @@ class Holders:
 
 @dataclass(frozen=True, slots=True)
 class Concentration:
-    """``largest``: the ten accounts that hold most. ``herfindahl``: the sum of the squares of all shares, from 0 to 1.
-    Where ``is_whole`` is false the time for an answer was too short, and all is of the first ``holders`` accounts."""
+    """``largest`` lists the ten largest holders. ``herfindahl`` is the sum of the squared shares, from 0 to 1. If
+    ``is_whole`` is false, the time limit ended the count, and the figures cover the first ``holders`` accounts."""
 
     asset: bytes
     decimals: int
@@ -126,7 +126,7 @@ def instruments(look: Look, after: AfterAsset = b"", limit: Limit = 100) -> Inst
 
 
 def instrument(look: Look, asset: AssetName) -> InstrumentAnswer:
-    """One instrument, with what its depository says of it."""
+    """One instrument, with its reference data."""
     line, told = _instrument(look, asset, look.asset(asset)), look.read.books.row(InstrumentRow, asset)
     if told is None:
         return InstrumentAnswer(line, None)
@@ -137,8 +137,7 @@ def instrument(look: Look, asset: AssetName) -> InstrumentAnswer:
 
 
 def holders(look: Look, asset: AssetName, after: After = b"", limit: Limit = 100) -> Holders:
-    """The register of an instrument: who holds it, in the order of accounts. For its issuer and its depository; in an
-    open network for all."""
+    """The holders of an instrument, by account. In a closed network, for its issuer and depository."""
     row = _readable(look, asset)
     page = look.read.version.scan(Table.HOLDINGS, asset, asset + after if after else None, limit + 1)
     held = [(key[16:], Holding.decode(data)) for key, data in page[:limit]]
@@ -148,7 +147,7 @@ def holders(look: Look, asset: AssetName, after: After = b"", limit: Limit = 100
 
 
 def concentration(look: Look, asset: AssetName) -> Concentration:
-    """How much of an instrument lies in few accounts. For those who may read its register."""
+    """The concentration of an instrument's holdings, for readers of its register."""
     row = _readable(look, asset)
     largest: list[tuple[int, int, bytes]] = []
     count = total = squares = 0
@@ -179,7 +178,7 @@ def parties(look: Look, after: After = b"", limit: Limit = 100) -> Parties:
 
 
 def actions(look: Look, asset: AssetName) -> Actions:
-    """The corporate actions of an instrument: what it pays to whom, when, and what happens next."""
+    """The corporate actions of an instrument, with their amounts, dates and next steps."""
     look.asset(asset)
     found: Actions = look.whole(Actions, "actions_page", asset)
     return found

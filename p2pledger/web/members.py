@@ -1,4 +1,4 @@
-"""A member's day: what he has, what waits for him, what he is due, and what happened."""
+"""A party's positions, tasks, income, obligations and events, and regulatory orders."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ _EVENTS_AT_ONCE: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class PartyAnswer:
-    """``owner`` is the party to which the account belongs; empty where nobody has said so, or the reader may not
-    know. ``accounts`` are those of the party that he may know."""
+    """``owner`` is the account's party; empty if it has none, or the reader may not know it. ``accounts`` lists the
+    party's accounts that the reader may know."""
 
     account: bytes
     owner: bytes
@@ -48,7 +48,7 @@ class PartyAnswer:
 
 @dataclass(frozen=True, slots=True)
 class Happenings:
-    """What happened to an account, the oldest first."""
+    """The events of an account, the oldest first."""
 
     account: bytes
     lines: tuple[Moved | Changed, ...]
@@ -56,7 +56,7 @@ class Happenings:
 
 
 def party(look: Look, who: Account) -> PartyAnswer:
-    """A party or an account: whose it is, and who acts for it."""
+    """A party or an account, with its owner and signing policy."""
     row, owner = look.read.books.account(who), party_of(look.read.known, who)
     if row is None:
         raise InvalidInput(f"there is no account {who.hex()}", code="unknown_account")
@@ -69,19 +69,19 @@ def party(look: Look, who: Account) -> PartyAnswer:
 
 
 def positions(look: Look, who: Account) -> Positions:
-    """What a party or an account holds, by bucket: what for, and which orders lie on it."""
+    """The holdings of a party or an account by bucket, with their encumbrances and regulatory orders."""
     found: Positions = look.view("positions", who)
     return found
 
 
 def tasks(look: Look, who: Account) -> Tasks:
-    """What waits for a party, the most urgent first."""
+    """The tasks of a party, the most urgent first."""
     found: Tasks = look.view("tasks", who)
     return found
 
 
 def income(look: Look, who: Account) -> Income:
-    """What the accounts of a party are due from corporate actions that are not paid yet."""
+    """The expected income of a party from unpaid corporate actions."""
     found: Income = look.whole(Income, "income_page", who)
     return found
 
@@ -97,8 +97,7 @@ def obligations(
 def events(
     look: Look, who: Account, asset: MaybeAsset = b"", after: Annotated[str, within(0, 64)] = "", limit: Limit = 100
 ) -> Happenings:
-    """What happened to an account, in order: units that moved, and dealings that changed. ``asset``: movements of this
-    one only."""
+    """The movements and status changes of an account, in order. With ``asset``, only the movements of that asset."""
     look.require("the events of", who, asset)
     if asset:
         look.asset(asset)
@@ -115,7 +114,7 @@ def events(
 
 
 def happened(look: Look, account: bytes, position: Position, limit: int) -> list[Moved | Changed]:
-    """Events of an account behind a position, up to the height of the look."""
+    """Return the events of an account after a position, up to the request's height."""
     found: list[Event] = []
 
     def asset_of(asset: bytes) -> tuple[str, int]:
@@ -134,7 +133,7 @@ def happened(look: Look, account: bytes, position: Position, limit: int) -> list
 
 
 def orders(look: Look, after: AfterReference = b"") -> OrderRecords:
-    """The orders of authority: who made them, over what, when, and what ended them."""
+    """Regulatory orders, with their authority, scope, dates and outcome."""
     found: OrderRecords = look.view("order_records", after)
     return found
 

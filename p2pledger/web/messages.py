@@ -1,5 +1,4 @@
-"""The ISO 20022 messages that did not enter the ledger: the other half of the exceptions queue
-(docs/integrating/iso-20022.md)."""
+"""The rejected ISO 20022 messages, which complete the exceptions queue (docs/integrating/iso-20022.md)."""
 
 from __future__ import annotations
 
@@ -17,7 +16,7 @@ __all__ = ["RESOURCES"]
 
 @dataclass(frozen=True, slots=True)
 class MessageLine:
-    """``code`` is an ISO 20022 rejection reason; empty where the message was not judged yet."""
+    """``code`` is an ISO 20022 rejection reason; empty if the message has not been validated yet."""
 
     number: int
     received_ms: int

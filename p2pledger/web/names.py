@@ -1,4 +1,4 @@
-"""What people call accounts and assets, read where it is asked for: there may be a million of them."""
+"""The names of accounts, assets and nodes, read on demand because there may be millions."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class _Nodes(Mapping[bytes, str]):
 
 @dataclass(frozen=True, slots=True)
 class KnownNames(Names):
-    """Names as a state knows them."""
+    """The names in one state."""
 
     books: Books | None = None
 

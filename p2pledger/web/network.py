@@ -1,4 +1,4 @@
-"""The network: what it is, who keeps it, and where this process stands."""
+"""The network: its status, parameters, validators and health."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ __all__ = ["RESOURCES"]
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """``final_height`` is that of the node, ``height`` (in ``at``) that of its index, which is what can be read.
-    ``is_closed``: each reads what concerns him; ``all_because`` says why you may read everything, empty if not.
+    """``final_height`` is the node's height, and ``at.height`` that of its index, which can be read. ``is_closed``:
+    members read only their own business. ``all_because`` is the reason why you may read everything, or empty.
     ``reader`` is the name in your token."""
 
     network: str
@@ -39,7 +39,7 @@ class Status:
 
 @dataclass(frozen=True, slots=True)
 class Seat:
-    """A validator. ``is_guilty``: it was found to contradict itself."""
+    """A validator. ``is_guilty``: the ledger has evidence that it equivocated."""
 
     name: str
     key: bytes
@@ -49,7 +49,7 @@ class Seat:
 
 @dataclass(frozen=True, slots=True)
 class SeatedFrom:
-    """The validators from an epoch on, until the next ones."""
+    """The validator set from an epoch until the next set."""
 
     epoch: int
     quorum: int
@@ -59,7 +59,7 @@ class SeatedFrom:
 
 @dataclass(frozen=True, slots=True)
 class ValidatorsAnswer:
-    """``epoch`` is that of the newest block; ``epoch_blocks`` how many an epoch has (simplex)."""
+    """``epoch`` is that of the newest block. ``epoch_blocks`` is the length of an epoch (simplex)."""
 
     epoch: int
     epoch_blocks: int
@@ -75,7 +75,7 @@ class RegisterLine:
 
 @dataclass(frozen=True, slots=True)
 class NetworkAnswer:
-    """What the genesis has agreed on. ``rules_version`` is that of the next block."""
+    """The identity and parameters of the network. ``rules_version`` is that of the next block."""
 
     name: str
     network_id: bytes
@@ -88,7 +88,7 @@ class NetworkAnswer:
 
 
 def status(look: Look) -> Status:
-    """Where this network and this node stand."""
+    """The status of the network and of this node."""
     genesis, told = look.past.genesis, look.view("readers")
     return Status(
         genesis.name,
@@ -107,7 +107,7 @@ def status(look: Look) -> Status:
 
 
 def network(look: Look) -> NetworkAnswer:
-    """What this network is: its engine, its parameters, its registers."""
+    """The engine, parameters and registers of the network."""
     genesis = look.past.genesis
     values = parameters_in_force(look.read.version).stated()
     registers = [
@@ -119,7 +119,7 @@ def network(look: Look) -> NetworkAnswer:
 
 
 def validators(look: Look) -> ValidatorsAnswer:
-    """Who keeps the ledger, by epoch."""
+    """The validator sets, by epoch."""
     books, spec = look.read.books, look.read.place.spec
     guilty = {key[:32] for key, _ in books.rows(EvidenceRow)}
     sets = []

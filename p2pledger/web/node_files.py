@@ -29,9 +29,9 @@ _INDEX_WITHIN_S: Final = 3.0
 
 
 class Shelf:
-    """What a node has written, open once for each thread that reads it.
+    """A node's files, opened once for each reading thread.
 
-    ``members_only``: whoever reads has to show the token of a key that the node itself would let in.
+    ``members_only``: a reader needs the token of a key that the node itself admits.
     """
 
     def __init__(self, directory: Path, *, members_only: bool = False) -> None:
@@ -47,9 +47,9 @@ class Shelf:
 
     @contextmanager
     def past(self) -> Iterator[Past]:
-        """Opened anew after a failure, and where a snapshot has taken the place of the block log."""
+        """Reopen the files after a failure, or if a snapshot has replaced the block log."""
         if (self.config.directory / "restoring").exists():  # SQLite must not pair an old log with a new file.
-            raise StorageFailed("a snapshot is being put back", code="no_index")
+            raise StorageFailed("a snapshot is being restored", code="no_index")
         file = 0
         with suppress(OSError):
             file = (self.config.directory / CHAIN_FILE).stat().st_ino
@@ -60,7 +60,7 @@ class Shelf:
         past = past or Past.beside(self.config.directory)
         try:
             if past.index.height < 0:
-                raise StorageFailed("the index is being made", hint="Ask again in a second", code="no_index")
+                raise StorageFailed("the index is being built", hint="Ask again in a second", code="no_index")
             yield past
         except (StorageFailed, DamagedStore):
             file = 0
@@ -84,13 +84,13 @@ class Shelf:
         return -1
 
     def look(self, past: Past, height: int, token: Token | None, *, is_for_all: bool = False) -> Look:
-        """For who has shown a token, or for a stranger. InvalidInput ``late_token`` or ``no_member``."""
-        hint = "Make a token where the key of a member is: p2pledger web token --as NAME"
+        """Return the read context of a token or an anonymous reader. InvalidInput ``late_token`` or ``no_member``."""
+        hint = "Create a token on a machine with a member's key: p2pledger web token --as NAME"
         if token is not None and token.until_ms <= time.time_ns() // 1_000_000:
             raise InvalidInput("the token has expired", hint=hint, code="late_token")
         key, name = (NO_KEY, "") if token is None else (token.key, token.name)
         if self._members_only and not is_for_all and not self._admits(past, key):
-            raise InvalidInput("only members of the network read here", hint=hint, code="no_member")
+            raise InvalidInput("only members of the network may read here", hint=hint, code="no_member")
         return Look(past, height, until_s=time.monotonic() + ANSWER_S, config=self.config, key=key, session=name)
 
     def _admits(self, past: Past, key: bytes) -> bool:
@@ -107,9 +107,9 @@ class Shelf:
 
 
 def height_of(past: Past, at: str, register: bytes = b"") -> int:
-    """The height that answers for a height, a moment or the end of a day: the nearest one that is kept.
+    """Return the nearest kept height for a height, a time or the end of a date.
 
-    ``register``: the one by whose calendar a day ends. InvalidInput ``bad_at``; P2PLedgerError ``index_behind``.
+    The calendar of ``register`` ends the date. InvalidInput ``bad_at``; P2PLedgerError ``index_behind``.
     """
     if not at:
         return past.index.height
@@ -122,8 +122,10 @@ def height_of(past: Past, at: str, register: bytes = b"") -> int:
         else:
             meant = "day", read_day(at)
     except ValueError as error:
-        hint = "Give a height, a day such as 2026-03-02, or a moment such as 2026-03-02T10:00:00Z"
-        raise InvalidInput(f"{at[:80]!r} is no moment", why=str(error)[:200], hint=hint, code="bad_at") from None
+        hint = "Give a height, a date such as 2026-03-02, or a time such as 2026-03-02T10:00:00Z"
+        raise InvalidInput(
+            f"{at[:80]!r} is not a height, time or date", why=str(error)[:200], hint=hint, code="bad_at"
+        ) from None
     final, until_s = past.finals.newest_durable(), time.monotonic() + _INDEX_WITHIN_S
     while True:
         try:

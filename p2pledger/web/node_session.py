@@ -26,13 +26,13 @@ from p2pledger.web.validator_proofs import Turns
 __all__ = ["Desk", "places_of"]
 
 _PATIENCE_S: Final = 5.0
-"""For which a request waits for a node that is away."""
+"""How long a request waits for an unreachable node."""
 _PAUSE_S: Final = 1.0
 _HEALTH_S: Final = 1.0
 
 
 def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:
-    """Where a node on this machine listens now: a cluster's takes another port with each start."""
+    """Return the present address of a local node. A cluster's node takes a new port at each start."""
     port, state = config.listen_port, ClusterState.load(config.directory.parent.parent)
     if state is not None:
         port = next((node.port for node in state.nodes if node.name == config.name and node.is_alive), port)
@@ -40,7 +40,7 @@ def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:
 
 
 class Desk:
-    """``directory``: of the node."""
+    """``directory`` is the node's."""
 
     def __init__(self, directory: Path) -> None:
         self._config, self.genesis = load_config(directory), load_genesis(directory)
@@ -94,7 +94,7 @@ class Desk:
         return self._client
 
     async def client(self) -> Client:
-        """CannotConnect where the node is away."""
+        """CannotConnect if the node is unreachable."""
         with trio.move_on_after(_PATIENCE_S):
             await self._found.wait()
             assert self._client is not None

@@ -1,4 +1,4 @@
-"""The description of the interface (OpenAPI 3.1), made from the dataclasses that answer."""
+"""The OpenAPI 3.1 description, generated from the handlers and their dataclasses."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def described(resources: Iterable[Resource]) -> dict[str, Any]:
 
 _AT: Schema = {
     "type": "object",
-    "description": "Which state of the ledger the answer is about: the one after this block.",
+    "description": "The response describes the state after this block.",
     "properties": {
         "height": {"type": "integer"},
         "block": {"type": "string"},
@@ -51,7 +51,7 @@ _AT: Schema = {
 }
 _STALE: Schema = {
     "type": "object",
-    "description": "Present if the answer may be out of date. The header P2PLedger-Stale then has the reason too.",
+    "description": "Present if the response may be out of date. The header P2PLedger-Stale also has the reason.",
     "properties": {
         "node": {"type": "string"},
         "reason": {"type": "string", "examples": ["cut_off"]},
@@ -63,12 +63,12 @@ _STALE: Schema = {
 _AT_PARAMETER = {
     "name": "at",
     "in": "query",
-    "description": "A height, a moment or a day. The nearest height that is kept answers; the newest if not given.",
+    "description": "A height, a time or a date. The nearest kept height is used; by default the newest.",
     "schema": {"type": "string"},
 }
-_TOKEN = {"type": "http", "scheme": "bearer", "description": "Made by p2pledger web token."}
+_TOKEN = {"type": "http", "scheme": "bearer", "description": "Created by p2pledger web token."}
 _PROBLEM = {
-    "description": "What is wrong, and what to do next.",
+    "description": "An error, with a hint.",
     "content": {MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
 }
 _LIVE = {
@@ -81,9 +81,9 @@ _LIVE = {
     "parameters": [
         {"name": name, "in": place, "description": text, "schema": {"type": "string"}}
         for name, place, text in (
-            ("account", "query", "Whose events to add to the blocks."),
+            ("account", "query", "The account whose events are added to the blocks."),
             ("after", "query", "A height or the identifier of an event; the newest block if not given."),
-            ("Last-Event-ID", "header", "The same; it wins."),
+            ("Last-Event-ID", "header", "Like after, and takes precedence."),
         )
     ],
     "responses": {"200": {"description": "The stream.", "content": {"text/event-stream": {}}}, "default": _PROBLEM},
@@ -110,7 +110,7 @@ def _operation(one: Resource) -> dict[str, Any]:
         "tags": [one.tag],
         "parameters": [_parameter(one, parameter) for parameter in one.form],
         "responses": {
-            "200": {"description": "The answer.", "content": _content(one)},
+            "200": {"description": "The response.", "content": _content(one)},
             "default": _PROBLEM,
         },
     }
@@ -118,7 +118,7 @@ def _operation(one: Resource) -> dict[str, Any]:
         told["requestBody"] = {"required": True, "content": {kind: {"schema": _BODIES[kind]} for kind in one.takes}}
     if not one.is_errand:
         told["parameters"].append(_AT_PARAMETER)
-        told["responses"]["304"] = {"description": "It is what you have."}
+        told["responses"]["304"] = {"description": "Not modified."}
     return told
 
 
@@ -128,7 +128,7 @@ def _content(one: Resource) -> Schema:
     answer = schema_of(one.answer)
     properties = dict(answer["properties"])
     if "next" in properties:
-        properties["next"] = {"type": ["string", "null"], "description": "The address of the next page."}
+        properties["next"] = {"type": ["string", "null"], "description": "The URL of the next page."}
     schema = {
         "type": "object",
         "properties": {

@@ -1,4 +1,4 @@
-"""What is wrong, as RFC 9457 says it: a type, a title, a status, a detail, and what to do next."""
+"""Errors as RFC 9457 problem details, with a stable code and a hint."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ _STATUS: Final = {
     "timeout": HTTPStatus.GATEWAY_TIMEOUT,
 }
 _WRONG: Final = ("unknown_field", "unknown_operation", "unknown_version")
-"""What is unknown of a request, and not of the ledger."""
+"""The unknown_ codes that are faults of the request (400), not missing records (404)."""
 _RETRY: Final = {HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.BAD_GATEWAY}
 
 
@@ -62,7 +62,7 @@ class Problem:
 
 
 class Problematic(P2PLedgerError):
-    """Something about a request, beside what is asked."""
+    """A failure of the transport or the server, rather than of the query."""
 
 
 def problem_of(error: P2PLedgerError) -> Problem:
@@ -73,23 +73,23 @@ def problem_of(error: P2PLedgerError) -> Problem:
         status = HTTPStatus.BAD_REQUEST if isinstance(error, InvalidInput) else HTTPStatus.SERVICE_UNAVAILABLE
     if isinstance(error, StorageFailed | DamagedStore):  # Their words name the operator's files.
         logging.getLogger("p2pledger.web").warning("%s", error)
-        hint = "Ask again in a moment. The log of this interface says more"
+        hint = "Ask again in a moment. The log of the web process has the details"
         error = Problematic("the index of the node cannot be read", hint=hint, code=error.code)
     detail = f"{error.what}{f' (in {error.where})' if error.where else ''}{f': {error.why}' if error.why else ''}"
     return Problem(_TYPE + error.code, status.phrase, int(status), detail, error.code, error.hint)
 
 
 def response_to(error: Exception) -> JSONResponse:
-    """What becomes of a request that failed. What is no error of ours tells nothing of this program."""
+    """Return the response to a failed request. An unexpected exception reveals no detail."""
     headers = {"Cache-Control": "no-store"}
     if isinstance(error, HTTPException):
         headers.update(error.headers or {})
         code = {404: "not_found", 405: "bad_method"}.get(error.status_code, "bad_request")
-        hint = "The addresses of this interface are listed in /api/v1/openapi.json"
+        hint = "The routes are listed in /api/v1/openapi.json"
         error = InvalidInput(error.detail, hint=hint, code=code)
     elif not isinstance(error, P2PLedgerError):
-        hint = "Report it, with the lines that this process has written at this time"
-        error = Problematic("this program has a fault and cannot answer", hint=hint, code="failed")
+        hint = "Report it, with the log of the web process"
+        error = Problematic("internal server error", hint=hint, code="failed")
     problem = problem_of(error)
     if problem.status in _RETRY:
         headers["Retry-After"] = "1"

@@ -1,4 +1,4 @@
-"""Files that prove something to whoever asks no node and believes nobody; ``p2pledger proof verify`` checks them."""
+"""Proof files, which ``p2pledger proof verify`` checks without a node or any trust in this one."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ __all__ = ["RESOURCES"]
 
 RecordName = Annotated[str, within(1, 160)]
 _MOST_HEADERS: Final = 1_000
-"""Blocks above one among which a finalisation is looked for."""
+"""The maximum number of descendants that are searched for a finalisation certificate."""
 
 
 async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
-    """A file that proves what an account holds of an instrument, to whoever knows the genesis."""
+    """A proof of an account's holding, verifiable with the genesis hash."""
 
     def allow(look: Look) -> None:
         look.require("the holdings of", who, asset)
@@ -54,7 +54,7 @@ async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
 
 
 async def block_proof(errand: Errand, block: BlockName) -> File:
-    """A file that proves a block final, to whoever knows the genesis (simplex)."""
+    """A proof that a block is final, verifiable with the genesis hash (simplex)."""
     genesis = errand.desk.genesis
     height = await errand.look(lambda look: height_named(look, block))
     if genesis.engine != "simplex" or not height:
@@ -71,7 +71,7 @@ async def block_proof(errand: Errand, block: BlockName) -> File:
             data = FinalityProof(genesis.encode(), turns, tuple(headers), answer.finalisation).encode()
             check_finality(data, genesis.hash)
             return File(f"block-{height}.final", data)
-    raise P2PLedgerError("its finalisation is not there yet", hint="Ask again in a second", code="busy")
+    raise P2PLedgerError("the block has no finalisation certificate yet", hint="Ask again in a second", code="busy")
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ def record(look: Look, record: RecordName) -> RecordAnswer:
 
 
 async def record_proof(errand: Errand, record: RecordName) -> File:
-    """A file that proves a retired record, to whoever knows the genesis (simplex)."""
+    """A proof of a retired record, verifiable with the genesis hash (simplex)."""
     return File("record.proof", await errand.look(lambda look: _proof(look, record)))
 
 

@@ -39,13 +39,13 @@ __all__ = ["ANSWER_S", "NO_KEY", "Look", "TooLong", "refusals"]
 
 _T = TypeVar("_T")
 ANSWER_S: Final = 10.0
-"""For which an answer is worked out."""
+"""The time limit of a request."""
 NO_KEY: Final = bytes(32)
-"""Of strangers."""
+"""The key of an anonymous reader."""
 
 
 class TooLong(P2PLedgerError):
-    """The answer would take longer than it may."""
+    """The request exceeds its time limit or row budget."""
 
     code = "too_long"
 
@@ -76,7 +76,7 @@ class _Limited:
 
 
 class Look:
-    """``config``: of the node. ``key`` and ``session``: the key of who asks, and the name under which he does."""
+    """``config`` is the node's. ``key`` and ``session`` are the reader's public key and name."""
 
     def __init__(
         self, past: Past, height: int, *, until_s: float, config: ServerConfig, key: bytes = NO_KEY, session: str = ""
@@ -93,11 +93,11 @@ class Look:
 
     @property
     def is_late(self) -> bool:
-        """Whether half of the time is gone: a page that is still being searched for had better end here."""
+        """Whether half of the time limit has passed. A search should then end its page."""
         return time.monotonic() > self._until_s - ANSWER_S / 2
 
     def reading(self, height: int) -> Reading:
-        """Another height, for the same reader and within the same time."""
+        """Return another height, for the same reader and deadline."""
         state = _Limited(self.past.index.at(height), self._until_s)
         return Reading(state, self.past.place(height), self.scope.key, self.scope)
 
@@ -127,7 +127,7 @@ class Look:
     def block(self, height: int) -> Block:
         return Block.decode(self.past.finals.block(height)) if height else self.past.genesis.block
 
-    # --- what records do not say themselves --------------------------------------------------------------------------
+    # --- names and decimals ------------------------------------------------------------------------------------------
 
     def called(self, account: bytes) -> str:
         if account not in self._called:
@@ -149,10 +149,10 @@ class Look:
     def decimals(self, asset: bytes) -> int:
         return self.read.decimals(asset)
 
-    # --- what people write -------------------------------------------------------------------------------------------
+    # --- parameters --------------------------------------------------------------------------------------------------
 
     def value(self, field: Field, text: str) -> Any:
-        """What somebody wrote for a field. InvalidInput, with what he may have meant."""
+        """Parse the text of a field. InvalidInput suggests a correction."""
         try:
             return value_of(field, text, self.names)
         except InvalidInput as error:
@@ -161,12 +161,12 @@ class Look:
             raise
 
     def require(self, what: str, account: bytes, asset: bytes = b"") -> None:
-        """InvalidInput ``not_entitled`` unless who asks may read it. ``what``: ``the events of``."""
+        """InvalidInput ``not_entitled`` unless the reader may read the account. ``what``: ``the events of``."""
         with refusals():
             self.scope.require(what, [account], asset or None)
 
     def has(self, view: str, identifier: bytes) -> bool:
-        """Whether a view tells something of what has this identifier."""
+        """Return whether a view has a response for this identifier."""
         try:
             self.view(view, identifier)
         except InvalidInput:
@@ -178,7 +178,7 @@ class Look:
         return self.names.nodes.get(key) or key.hex()[:16]
 
     def asset(self, asset: bytes) -> Asset:
-        """InvalidInput ``unknown_asset`` where it does not exist at this height."""
+        """InvalidInput ``unknown_asset`` if it does not exist at this height."""
         row = self.read.books.asset(asset)
         if row is None:
             near = self._near_asset(asset_text(asset))
@@ -189,7 +189,7 @@ class Look:
         return self.near(text[:80], (asset_text(key) for key, _ in self.read.books.rows(Asset)))
 
     def near(self, name: str, known: Iterator[str]) -> str:
-        """Which of the known names was meant, as a question; empty where none is near."""
+        """Return a suggestion of the nearest known names; empty if none is near."""
         folded = {one.casefold(): one for one in known}
         found = get_close_matches(name.casefold(), folded, n=3, cutoff=0.6)
         return f"Did you mean {' or '.join(folded[one] for one in found)}?" if found else ""
@@ -197,7 +197,7 @@ class Look:
     # --- views -------------------------------------------------------------------------------------------------------
 
     def view(self, name: str, *arguments: Value) -> Any:
-        """The statement of a view. InvalidInput with the code of the view where it gives none."""
+        """Return the response of a view. InvalidInput with the view's code if it refuses."""
         return self.view_at(name, *arguments)[1]
 
     def visible(self, name: str, *arguments: Value) -> Any:
@@ -235,7 +235,7 @@ class Look:
 
 @contextmanager
 def refusals() -> Iterator[None]:
-    """InvalidInput in the place of what views and readers raise."""
+    """Turn the refusals of views and readers into InvalidInput."""
     try:
         yield
     except NoView as refusal:

@@ -1,13 +1,13 @@
 """Records as JSON, and the schema of that JSON: both from one walk over the annotated fields of a dataclass.
 
-    an int behind ``decimals``     an amount in units of its asset, as a text: "5012.50"
-    ``..._ms``                     a moment in ISO 8601, UTC, under a name in _at (``time_ms``: time); null is none
+    an int after ``decimals``      an amount in units of its asset, as a text: "5012.50"
+    ``..._ms``                     a time in ISO 8601, UTC, under a name in _at (``time_ms``: time); null is none
     ``...day``                     a date
     bytes                          hexadecimal digits; assets, registers and instruments by their names
     a party, market or asset       a second field in _name (for a list: _names); for a party's other accounts, in _owner
     an enumeration                 the name of its member, in lower case
 
-Statements of views follow these rules already, so a new one needs nothing here.
+Responses of views follow these rules already, so a new one needs nothing here.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ __all__ = ["Schema", "Telling", "components", "json_of", "schema_of"]
 
 Schema: TypeAlias = dict[str, Any]
 _COUNTS: Final = frozenset({"holders", "height", "count", "open_count", "greatest_age", "closed_out", "unpriced"})
-"""Numbers that are no amounts, in records that have some."""
+"""Integer fields that are not amounts, in records that have amounts."""
 _AMOUNTS: Final = frozenset({"amount", "quantity"})
-"""Numbers that are amounts where a record names an asset, and not its decimals."""
+"""Integer fields that are amounts if the record has an asset but no decimals."""
 _REFERENCE: Final = "#/components/schemas/"
 _TIME: Final[Schema] = {"type": ["string", "null"], "format": "date-time"}
 _NUMBER: Final = r"^-?[0-9]+(\.[0-9]+)?$"
@@ -37,7 +37,7 @@ _HEX: Final[Schema] = {"type": "string"}
 
 
 class Telling(Protocol):
-    """What a record does not say itself."""
+    """The names and decimals that a record does not contain."""
 
     def called(self, account: bytes) -> str:
         """Return the name of the party, market or asset with this identifier; empty if there is none."""
@@ -51,7 +51,7 @@ class Telling(Protocol):
 
 
 _Write: TypeAlias = Callable[[Any, Telling, int], Any]
-"""(value, what else is known, decimals in force) -> JSON."""
+"""(value, names and decimals, decimals in force) -> JSON."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ def json_of(record: Any, telling: Telling) -> dict[str, Any]:
 
 
 def schema_of(kind: type[Any]) -> Schema:
-    """The schema of what ``json_of`` makes of a record of this kind, with references to ``components``."""
+    """Return the JSON schema of ``json_of`` for this dataclass, with references to ``components``."""
     return _record(kind, False).schema
 
 
@@ -97,7 +97,7 @@ def _bare(hint: Any) -> Any:
 
 
 def _named(kind: type[Any], scoped: bool) -> str:
-    """A record whose amounts count in the decimals of the one around it is another one without these."""
+    """Return the schema's name. A record that inherits decimals from its parent has a second schema."""
     needs = scoped and any(_bare(hint) is int for hint in get_type_hints(kind).values()) and not _has_decimals(kind)
     return f"{kind.__name__}InUnits" if needs else kind.__name__
 
@@ -156,7 +156,7 @@ def _record(kind: type[Any], scoped: bool) -> _Shape:
 
 
 def _name_beside(told: dict[str, Any], name: str, value: Any, telling: Telling) -> None:
-    """A field of the record that has this name already comes later, and stands."""
+    """A record's own field of the same name is written later, and takes precedence."""
     if type(value) is bytes:
         if len(value) in (16, 32) and (called := telling.called(value)):
             told.setdefault(f"{name}_name", called)
@@ -204,7 +204,7 @@ def _shape(hint: Any, name: str, scoped: bool) -> _Shape:
             lambda value, telling, decimals: {key: item.write(one, telling, decimals) for key, one in value.items()},
         )
     if is_dataclass(hint) and isinstance(hint, type):
-        # Looked up when it is written: records may hold records of their own kind.
+        # Resolved at write time, because a record may contain its own type.
         return _Shape(
             {"$ref": _REFERENCE + _named(hint, scoped)},
             lambda value, telling, decimals: _record(hint, scoped).write(value, telling, decimals),
@@ -216,7 +216,7 @@ def _shape(hint: Any, name: str, scoped: bool) -> _Shape:
 
 
 def _one_of(kinds: tuple[Any, ...], scoped: bool) -> _Shape:
-    """One of several records, which says by ``event`` what it is."""
+    """A union of records, tagged by ``event``."""
     schemas = [
         {
             "allOf": [{"$ref": _REFERENCE + _named(kind, scoped)}],
@@ -256,7 +256,7 @@ def _plain(hint: Any, name: str, scoped: bool) -> _Shape:
 
 
 def moment(time_ms: int) -> str | None:
-    """ISO 8601, with milliseconds always, so that texts sort as moments do; None for 0 and beyond the year 9999."""
+    """Return ISO 8601, always with milliseconds so that it sorts as text; None for 0 and after the year 9999."""
     text = time_text(time_ms)
     if text.isdecimal():
         return None

@@ -1,6 +1,6 @@
-"""The consolidated feed and the reports (docs/market/reports.md), each as far as its reader may know.
+"""The consolidated feed and the reports (docs/market/reports.md), limited to the reader's entitlement.
 
-A report ends at the height of the answer (``at``). ``first`` is the height, moment or day with which it begins.
+A report begins at ``first`` (a height, time or date) and ends at the height of the response.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Venues:
 
 @dataclass(frozen=True, slots=True)
 class Fails:
-    """``groups`` are of all fails, not only of this page."""
+    """``groups`` cover all fails, not only this page."""
 
     groups: tuple[FailGroup, ...]
     lines: tuple[Fail, ...]
@@ -91,7 +91,7 @@ def feed(
     """The settled trades of all venues, the newest first. ``asset``: an ISIN, with or without its register."""
     cursor = re.fullmatch("([0-9]{1,12})-([0-9]{1,9})", after or f"{look.height}-0")
     if cursor is None:
-        raise InvalidInput(f"{after!r} is no cursor", hint="Follow next of the page before", code="bad_cursor")
+        raise InvalidInput(f"{after!r} is not a cursor", hint="Use next of the previous page", code="bad_cursor")
     top, seen = min(int(cursor[1]), look.height), int(cursor[2])
     wanted = {"asset": _assets(look, asset), "venue": venue, "party": party}
     found = trades(look.past, look.reading(top), _before(look, first), newest_first=True, **wanted)
@@ -102,12 +102,12 @@ def feed(
 
 
 def venues_report(look: Look, first: Word = "") -> Venues:
-    """How long each venue waits until it is told the outcome of an instruction."""
+    """The settlement latency of each venue's instructions."""
     return Venues(venue_times(look.past, look.read, _before(look, first)))
 
 
 def fails_report(look: Look, first: Word = "", after: Offset = 0, limit: Limit = 100) -> Fails:
-    """What is failing, by number and value, party, reason and age. With ``first`` also the fails that ended since."""
+    """Settlement fails by count, value, party, reason and age. With ``first``, also those that have ended since."""
     found = fails(look.past, look.read, _before(look, first) if first else None)
     return Fails(grouped(found), *page_of(found, after, limit))
 
@@ -115,7 +115,7 @@ def fails_report(look: Look, first: Word = "", after: Offset = 0, limit: Limit =
 def exposure_report(
     look: Look, party: MaybeAccount = b"", asset: Word = "", after: Offset = 0, limit: Limit = 100
 ) -> Exposures:
-    """What parties owe each other, asset by asset."""
+    """The exposures between parties, by asset."""
     return Exposures(*page_of(exposures(look.read, party=party, asset=_assets(look, asset)), after, limit))
 
 

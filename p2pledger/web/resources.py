@@ -1,13 +1,12 @@
 """How a function becomes a resource.
 
     def holders(look: Look, asset: AssetName, after: After = b"", limit: Limit = 100) -> Holders:
-        \"\"\"Who holds an instrument, in the order of accounts.\"\"\"
+        \"\"\"The holders of an instrument, by account.\"\"\"
 
     read("/instruments/{asset}/holders", holders)
 
-Its arguments are the parameters: their annotations say what may be written for them, as in the forms of operations, and
-those that stand in no path are asked for in the query. What it returns, a dataclass, is the answer. The description of
-the interface (``openapi.py``) reads the same annotations.
+Its arguments are the parameters, and their annotations are schemas like those of operations. A parameter that is not in
+the path is a query parameter. The returned dataclass is the response. ``openapi.py`` reads the same annotations.
 """
 
 from __future__ import annotations
@@ -30,18 +29,18 @@ __all__ = ["BYTES", "JSON", "After", "Limit", "Offset", "Resource", "do", "page_
 BYTES: Final = "application/octet-stream"
 JSON: Final = "application/json"
 Limit: TypeAlias = Annotated[int, within(1, 1_000)]
-"""Lines of a page."""
+"""The maximum number of lines in a page."""
 After: TypeAlias = Annotated[Account, OPTIONAL]
-"""Where to go on: from ``next`` of the page before."""
+"""The cursor from ``next`` of the previous page."""
 Offset: TypeAlias = Annotated[int, within(0, 2**32)]
-"""The same for a list that is worked out as a whole."""
+"""The cursor of a list that is computed as a whole."""
 _LINES: Final = 100
 _T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """``defaults``: of the parameters that may be left out. ``answer``: the kind of record that ``respond`` gives."""
+    """``defaults`` are those of the optional parameters. ``answer`` is the dataclass that ``respond`` returns."""
 
     path: str
     name: str
@@ -53,20 +52,20 @@ class Resource:
     tag: str
     method: str = "GET"
     takes: tuple[str, ...] = ()
-    """Media types of the body that it wants."""
+    """The accepted media types of the request body."""
     is_errand: bool = False
-    """Whether it is more than reading (``services.py``)."""
+    """Whether it does more than read (``services.py``)."""
 
     @property
     def schema(self) -> str:
-        """What an answer calls itself."""
+        """The name and version of the response."""
         return f"p2pledger.web.{self.name}/1"
 
     def is_in_path(self, parameter: Field) -> bool:
         return f"{{{parameter.name}}}" in self.path
 
     def values(self, look: Look, given: Mapping[str, str]) -> dict[str, Any]:
-        """The arguments from what somebody wrote. InvalidInput names the one that is wrong."""
+        """Parse the request's parameters. InvalidInput names the invalid one."""
         known = [one.name for one in self.form]
         for name in given:
             if name not in known:
@@ -86,7 +85,7 @@ class Resource:
 
 
 def read(path: str, respond: Callable[..., Any], tag: str) -> Resource:
-    """A resource that a function answers; its documentation is the summary."""
+    """Return the resource of a handler. The handler's docstring is its summary."""
     hints = get_type_hints(respond, include_extras=True)
     parameters = list(signature(respond).parameters.values())[1:]
     asked = make_dataclass(
@@ -103,7 +102,7 @@ def read(path: str, respond: Callable[..., Any], tag: str) -> Resource:
 
 
 def do(method: str, path: str, respond: Callable[..., Any], tag: str, *takes: str) -> Resource:
-    """A resource whose function does an errand. ``takes``: media types of the body."""
+    """Return the resource of a handler that does more than read. ``takes``: the media types of the body."""
     return replace(read(path, respond, tag), method=method, takes=takes, is_errand=True)
 
 
@@ -113,7 +112,7 @@ def page_of(lines: tuple[_T, ...], after: int, limit: int) -> tuple[tuple[_T, ..
 
 
 def views() -> Iterator[Resource]:
-    """Each view of the market by its name."""
+    """Yield a resource for each view of the ledger."""
     for name, (_, respond) in VIEWS.items():
         form = ARGUMENTS[name]
         defaults = {one.name: _default(one) for one in form if _default(one) is not None}
@@ -126,7 +125,7 @@ def views() -> Iterator[Resource]:
 
 
 def _default(one: Field) -> Any:
-    """What a view is asked where somebody leaves an argument out; None where he may not."""
+    """Return the default of a view's argument; None if it is required."""
     if getattr(one, "optional", False) or (isinstance(one, Blob) and not one.least):
         return b""
     if isinstance(one, Text) and not one.least:

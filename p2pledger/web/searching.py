@@ -1,4 +1,4 @@
-"""One box for everything: an ISIN, a party, an account, a reference, a transaction, a block."""
+"""One search for ISINs, parties, accounts, markets, references, transactions and blocks."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from p2pledger.web.resources import Resource, read
 __all__ = ["RESOURCES", "instruction_named"]
 
 _MOST: Final = 20
-"""Lines of an answer."""
+"""The maximum number of results."""
 _MOST_COMPARED: Final = 20_000
-"""Names, and references, among which the nearest are looked for."""
+"""The maximum number of names, and of references, that are compared for a suggestion."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,15 +45,15 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class SearchAnswer:
-    """``suggestions`` are what is near, where nothing was found."""
+    """``suggestions`` lists near matches if nothing was found."""
 
     lines: tuple[Found, ...]
     suggestions: tuple[Found, ...]
 
 
 def search(look: Look, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
-    """Whatever a text names: instruments and parties also by a part of their names, all else by the whole of it, or by
-    the first digits of its identifier."""
+    """Find instruments, markets and parties by part of their name, and other records by reference or identifier. An
+    instruction is also found by the first digits of its identifier."""
     wanted = text.strip() or text
     lines = list({(one.kind, one.id, one.at): one for one in islice(_found(look, wanted), _MOST)}.values())
     return SearchAnswer(tuple(lines), () if lines else tuple(_near(look, wanted)))
@@ -84,7 +84,7 @@ def _retired(look: Look, text: str) -> list[tuple[InstructionLine, int]]:
 
 
 def _identified(look: Look, identifier: bytes) -> Iterator[Found]:
-    """What has exactly this identifier."""
+    """Yield the objects with exactly this identifier."""
     digits = identifier.hex()
     height = look.past.finals.height_of(identifier)
     if height is not None and height <= look.height:
@@ -106,7 +106,7 @@ def _identified(look: Look, identifier: bytes) -> Iterator[Found]:
 
 
 def _before(digits: str) -> bytes:
-    """The cursor behind which identifiers that begin so come first."""
+    """Return the cursor just before the identifiers with this prefix."""
     least = int(digits.ljust(64, "0"), 16)
     return (least - 1).to_bytes(32, "big") if least else b""
 
@@ -123,7 +123,7 @@ def _instruction(look: Look, line: InstructionLine, at: int = 0) -> Found:
 
 
 def _named(look: Look) -> Iterator[Found]:
-    """All that has a name."""
+    """Yield all objects that have a name."""
     for asset, row in look.read.books.rows(Asset):
         yield Found("instrument", asset_text(asset), asset_text(asset), row.name)
     for _, market in look.read.books.rows(MarketRow):
@@ -133,12 +133,12 @@ def _named(look: Look) -> Iterator[Found]:
 
 
 def _folded(text: str) -> str:
-    """Without what is typed differently: case, and wide or composed letters."""
+    """Normalise case, and wide or composed letters."""
     return normalize("NFKC", text).casefold()
 
 
 def _near(look: Look, text: str) -> Iterator[Found]:
-    """What somebody may have meant."""
+    """Yield the nearest matches."""
     known: dict[str, Found] = {}
     for one in islice(_named(look), _MOST_COMPARED):
         for word in (one.title, one.title.partition("@")[0], one.detail if one.kind == "instrument" else ""):
@@ -149,7 +149,7 @@ def _near(look: Look, text: str) -> Iterator[Found]:
 
 
 def _near_instructions(look: Look, text: str) -> list[InstructionLine]:
-    """Those with the nearest references, of all that the reader may know."""
+    """Return the readable instructions with the nearest references."""
     known = {
         _folded(row.reference): key
         for key, row in islice(look.read.books.rows(InstructionRow), _MOST_COMPARED)

@@ -25,21 +25,21 @@ Looking: TypeAlias = Callable[[Callable[[Look], Any]], Awaitable[Any]]
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """An answer that is no JSON: to be saved under this name."""
+    """A response that is a download with this name."""
 
     name: str
     data: bytes
 
 
 class Errand:
-    """``body`` is what came with the request."""
+    """``body`` is the request body."""
 
     def __init__(self, desk: Desk, tray: Tray, body: bytes, looking: Looking) -> None:
         self.desk, self.tray, self.body = desk, tray, body
         self._looking = looking
 
     async def look(self, do: Callable[[Look], _T]) -> _T:
-        """Does something with a look at the newest state, in a thread."""
+        """Call a function with a read context of the newest state, in a thread."""
         found: _T = await self._looking(do)
         return found
 

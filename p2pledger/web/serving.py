@@ -1,4 +1,4 @@
-"""The process: the application on a socket, until it is told to end."""
+"""The web process: serves the application on a socket until it is stopped."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def serve(
     ended: Callable[[], Awaitable[None]],
     reach: Reach | None = None,
 ) -> None:
-    """``directory``: of the node. ``listening`` is told the address; it ends in good order when ``ended`` returns."""
+    """``directory`` is the node's. ``listening`` gets the URL. The server shuts down cleanly when ``ended`` returns."""
     reach = reach or Reach()
     try:
         shelf = await _opened(directory, reach)
@@ -69,7 +69,7 @@ async def serve(
 
 
 def give_way() -> None:
-    """Where processors are scarce, trades come before this process."""
+    """Lower the priority of this process, so that the node gets the processor first."""
     os.nice(_NICENESS)
     # Linux may share processors among sessions first, and each node has its own. Niceness then counts only within a
     # session (sched(7), autogroup). One that others are in, such as a terminal's, is left as it is.

@@ -1,4 +1,4 @@
-"""Signed transactions: handed to the node, or tried there."""
+"""Submits and simulates signed transactions."""
 
 from __future__ import annotations
 
@@ -22,16 +22,15 @@ __all__ = ["RESOURCES", "OutcomeAnswer", "Seconds", "delivered"]
 
 Seconds = Annotated[int, within(0, 60)]
 _LEAST_S: Final = 0.5
-"""For which the node is always given time."""
+"""The minimum wait for the node."""
 
 
 @dataclass(frozen=True, slots=True)
 class OutcomeAnswer:
-    """What became of a transaction. ``state``: final; refused, by the node itself, so that nothing stands in a block;
-    pending: ask for it later by its identifier, or hand in the same bytes again, which does no harm; simulated.
+    """The outcome of a transaction. ``state`` is final, refused (by the node, so it is in no block), simulated or
+    pending. Query a pending one later by its identifier, or submit the same bytes again, which is safe.
 
-    ``seconds`` are those from when it came here until it was known. ``short``: who lacks what, where it was refused
-    for that.
+    ``seconds`` runs from its receipt to its outcome. ``short`` lists the shortfalls that caused a refusal.
     """
 
     id: bytes
@@ -47,16 +46,16 @@ class OutcomeAnswer:
 
 
 async def submit(errand: Errand, seconds: Seconds = 30) -> OutcomeAnswer:
-    """Hand in a signed transaction, and wait so many seconds until it is final."""
+    """Submit a signed transaction, and wait up to ``seconds`` for finality."""
     return await delivered(errand, errand.body, seconds)
 
 
 async def simulate(errand: Errand) -> OutcomeAnswer:
-    """What a signed transaction would come to if it were executed next. Nothing is kept."""
+    """The outcome of a signed transaction if it were executed next. Nothing is stored."""
     signed, begun = _signed(errand.body), time.monotonic()
     message = signed.transaction.message
     if not all(verify(key, signature, message) for key, signature in signed.signatures):
-        # To try with the names of others what they have is for nobody.
+        # An unsigned simulation would reveal the holdings of others.
         raise InvalidInput("a signature of the transaction is wrong", code="bad_signature")
     client = await errand.desk.client()
     found = await client.simulate(errand.body)
@@ -65,7 +64,7 @@ async def simulate(errand: Errand) -> OutcomeAnswer:
 
 
 async def delivered(errand: Errand, data: bytes, seconds: int) -> OutcomeAnswer:
-    """What becomes of a signed transaction within so many seconds."""
+    """Submit a signed transaction, and return its outcome within ``seconds``."""
     signed, begun = _signed(data), time.monotonic()
     client = await errand.desk.client()
     try:
@@ -79,8 +78,10 @@ def _signed(data: bytes) -> SignedTransaction:
     try:
         return SignedTransaction.decode(data)
     except PeerFault as fault:
-        hint = "Send the bytes of a signed transaction, as Transaction.sign gives them"
-        raise InvalidInput("this is no signed transaction", why=str(fault), hint=hint, code="malformed") from None
+        hint = "Send the bytes of a signed transaction, as Transaction.sign returns them"
+        raise InvalidInput(
+            "the body is not a signed transaction", why=str(fault), hint=hint, code="malformed"
+        ) from None
 
 
 async def _told(errand: Errand, signed: SignedTransaction, outcome: Outcome, state: str, begun: float) -> OutcomeAnswer:
@@ -99,7 +100,7 @@ async def _told(errand: Errand, signed: SignedTransaction, outcome: Outcome, sta
 
 
 def _short(look: Look, operations: tuple[bytes, ...]) -> tuple[ShortLine, ...]:
-    """Who lacks what, as far as whoever asks may know."""
+    """Return the shortfalls that the reader may see."""
     try:
         found: Shortages = look.view("shortages", operations)
     except InvalidInput:

@@ -1,8 +1,7 @@
-"""Who asks: a token says it, signed by the key as which somebody reads.
+"""Bearer tokens, signed by the reader's own key.
 
-A token names its network, the key, the name of the session, the node for whose interface it is, and its end, at most a
-day ahead. So one that gets into wrong hands opens nothing elsewhere, and here not for long. It moves nothing:
-transactions carry signatures of their own.
+A token names its network, key, session name, node and expiry, at most a day ahead. So a stolen token is useless
+elsewhere, and short-lived here. It cannot move assets: transactions carry their own signatures.
 """
 
 from __future__ import annotations
@@ -24,13 +23,12 @@ __all__ = ["LONGEST_MS", "Token", "read_token"]
 LONGEST_MS: Final = 86_400_000
 _MOST_LETTERS: Final = 1_024
 _SIGNATURE_BYTES: Final = 64
-_HINT: Final = "Make one where the key is: p2pledger web token --as NAME"
+_HINT: Final = "Create one on the machine with the key: p2pledger web token --as NAME"
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """``name``: as that of a session; regulators and auditors read everything under theirs. ``node``: whose interface
-    takes it."""
+    """``name`` is the session name, under which regulators and auditors read everything. ``node`` accepts it."""
 
     network_id: Annotated[bytes, within(8, 8)]
     key: PublicKey
@@ -45,11 +43,11 @@ class Token:
 
 
 def read_token(text: str, *, network_id: bytes, node: str, now_ms: int) -> Token:
-    """InvalidInput: ``bad_token`` for what nobody has signed so, ``foreign_token`` of another network or node,
+    """InvalidInput ``bad_token`` (malformed or forged), ``foreign_token`` (another network or node) or
     ``late_token``."""
     try:
         if len(text) > _MOST_LETTERS or not text.isascii():
-            raise PeerFault("it is too long, or has other letters")
+            raise PeerFault("it is too long, or is not ASCII")
         data = urlsafe_b64decode(text + "=" * (-len(text) % 4))
         signature, content = data[:_SIGNATURE_BYTES], data[_SIGNATURE_BYTES:]
         values = decode(content, limit_bytes=_MOST_LETTERS, what="token")
@@ -63,10 +61,10 @@ def read_token(text: str, *, network_id: bytes, node: str, now_ms: int) -> Token
         raise InvalidInput("the token belongs to another network", why=why, hint=_HINT, code="foreign_token")
     if token.node != node:
         why = f"it is for {token.node}, and this is {node}"
-        raise InvalidInput("the token is for the interface of another node", why=why, hint=_HINT, code="foreign_token")
+        raise InvalidInput("the token is for another node", why=why, hint=_HINT, code="foreign_token")
     if not now_ms < token.until_ms <= now_ms + LONGEST_MS:
-        why = f"it is good until {time_text(token.until_ms)}, and this is {time_text(now_ms)}"
+        why = f"it is valid until {time_text(token.until_ms)}, and this is {time_text(now_ms)}"
         is_late = token.until_ms <= now_ms
-        what = "the token has expired" if is_late else "the token is good for more than a day"
+        what = "the token has expired" if is_late else "the token is valid for more than a day"
         raise InvalidInput(what, why=why, hint=_HINT, code="late_token" if is_late else "bad_token")
     return token

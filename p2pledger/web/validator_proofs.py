@@ -21,7 +21,7 @@ __all__ = ["Turns"]
 
 
 class Turns:
-    """Any thread may use it."""
+    """Thread-safe."""
 
     def __init__(self) -> None:
         self._working = threading.Lock()
@@ -30,7 +30,7 @@ class Turns:
         self._height, self._block = 0, b""
 
     def up_to(self, look: Look, epoch: int) -> tuple[Turn, ...]:
-        """Those that show the validators of an epoch. Problematic ``busy`` where that takes several requests."""
+        """Return the validator-set proofs up to an epoch. Problematic ``busy`` if they take several requests."""
         if epoch < 2:
             return ()
         if len(recorded := look.past.turns()) >= epoch - 1:
@@ -54,7 +54,7 @@ class Turns:
             header, wanted = block.header, len(self._turns) + 1
             if header.epoch > wanted:
                 what = f"no finalisation of epoch {wanted} is stored here"
-                raise Problematic(what, hint="Ask the interface of another node", code="no_certificate")
+                raise Problematic(what, hint="Ask another node", code="no_certificate")
             if header.epoch == wanted and (signed := past.finals.certificate(VoteKind.FINALISE, block.id)):
                 self._turns.append(turn_of(self._state, [header], Certificate.decode(signed)))
             self._state = execute_block(self._state, batches, header=header, spec=look.read.place.spec).version
@@ -62,4 +62,4 @@ class Turns:
 
     def _busy(self) -> Problematic:
         what = f"the validators of past epochs are being proved, so far up to height {self._height:,}"
-        return Problematic(what, hint="Ask again: it goes on from there", code="busy")
+        return Problematic(what, hint="Ask again: the work resumes from there", code="busy")

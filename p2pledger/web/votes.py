@@ -1,4 +1,4 @@
-"""How a block became final: who signed it, when this node saw each step, and how late proposals arrive here."""
+"""The finalisation of blocks: their signers, the time of each step at this node, and the delays of proposals."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ __all__ = ["RESOURCES", "Step", "VoteLine", "steps_of", "votes_of"]
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """``step``: batched (this node held the transaction), ordered (the time of the block, by its proposer's clock),
-    accepted (this node has checked the block), notarised or final. Steps without a known time are left out."""
+    """``step`` is batched (this node held the transaction), ordered (the block's timestamp, by its proposer's clock),
+    accepted (this node validated the block), notarised or final. Steps without a known time are left out."""
 
     step: str
     time_ms: int
@@ -26,8 +26,8 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class VoteLine:
-    """``has_signed``: its vote is in the finalisation kept here. That closes with the first quorum, so a validator
-    without a vote in it may only have been slower."""
+    """``has_signed``: its vote is in this node's finalisation certificate. A certificate is complete at the first
+    quorum, so a missing vote may only have been late."""
 
     name: str
     weight: int
@@ -36,7 +36,7 @@ class VoteLine:
 
 @dataclass(frozen=True, slots=True)
 class Delay:
-    """Of ``count`` blocks, in seconds."""
+    """Percentiles over ``count`` blocks, in seconds."""
 
     count: int
     median_s: float
@@ -45,8 +45,8 @@ class Delay:
 
 @dataclass(frozen=True, slots=True)
 class NodeLine:
-    """``signed``: finalisations with its vote. ``delay``: from the time of its blocks until this node accepted them,
-    which includes the difference of their clocks."""
+    """``signed`` counts the certificates with its vote. ``delay`` runs from the timestamp of its blocks until this node
+    validated them, and includes clock skew."""
 
     name: str
     proposed: int
@@ -56,7 +56,8 @@ class NodeLine:
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """``finality``: from the time of a block until ``node`` knew it final."""
+    """``finality`` runs from a block's timestamp until ``node`` saw it final. Empty blocks count for delays only if
+    there are no others."""
 
     node: str
     blocks: int
@@ -79,7 +80,7 @@ def steps_of(look: Look, header: Header, batch: int | None = None) -> tuple[Step
 
 
 def votes_of(look: Look, header: Header) -> tuple[VoteLine, ...]:
-    """Empty where a later block made this one final, a restart has replaced its epoch's set, or nobody votes."""
+    """Empty if a descendant finalised the block, a restart replaced its epoch's set, or the engine has no votes."""
     data = look.past.finals.certificate(VoteKind.FINALISE, header.id)
     if data is None:
         return ()
@@ -90,7 +91,7 @@ def votes_of(look: Look, header: Header) -> tuple[VoteLine, ...]:
 
 
 def activity(look: Look, limit: Limit = 200) -> Activity:
-    """What each validator did in the latest blocks, and the delay from each of them to this node."""
+    """The proposals and votes of each validator in the latest blocks, and its delay to this node."""
     heights = range(max(look.past.first_height, look.height - limit + 1), look.height + 1)
     proposed, signed, finalisations = Counter[str](), Counter[str](), 0
     delays_ms: defaultdict[str, list[int]] = defaultdict(list)

@@ -22,18 +22,18 @@ def test_a_draft_is_uploaded_signed_and_sent(page: Page, market: Cluster, explor
     page.choose("main input[name=draft]", tmp_path / "trade.draft")
     page.sees("708.75")
     page.choose("main input[name=key]", tmp_path / "trade.draft")
-    page.sees("This is no key file")
+    page.sees("This is not a key file")
     page.choose("main input[name=key]", key_file(market, FUND))
-    page.sees(f"It needs no further signature from {FUND}")
+    page.sees(f"This draft needs no further signature from {FUND}")
     from_windows = tmp_path / "key.json"
     from_windows.write_text(key_file(market, "broker-6").read_text(), encoding="utf-16", newline="\r\n")
     page.choose("main input[name=key]", from_windows)
     page.sees("Waiting for your signature")
     page.picture("signing")
     page.use("Sign as broker-6")
-    page.sees("Ready to send")
-    page.use("Send to the ledger")
-    page.sees("Who signed")
+    page.sees("Ready to submit")
+    page.use("Submit to the ledger")
+    page.sees("Signing keys")
     assert explorer.get(f"transactions/{draft.id.hex()}")["code"] == "ok"
     sent_and_stored = str(page.logged("performance")) + page.run(
         "return JSON.stringify([localStorage, sessionStorage])"

@@ -44,6 +44,7 @@ PAGES = (
         ("", ["Overview", "Failing instructions ✕ 1 SHORT-1", "Regulatory orders in force ! 1", FUND]),
         ("", ["Margin calls ! 1 Repo · broker-5 → broker-6", "Pending proposals … 1", MARKUP]),
         ("?repos", ["Pledged repo broker-5 → broker-6 10,000", "980,000.00", "Margin call"]),
+        ("?statement=broker-1&first=2020-01-01", ["Reconciled", "Sale", "SETTLED-1 broker-2 50,627.50"]),
         ("?proposal=1", [MARKUP, "due_per_block", "CCDC 1 ✓ For", "1 of 4 seats have voted", "Time lock"]),
         ("?members", ["broker-1", "regulator", FUND]),
         ("?member=broker-3", ["Cover a shortfall", "LACK broker-3 lacks 500,000", "10,000,000.00"]),
@@ -100,8 +101,8 @@ def test_a_repo_shows_how_its_margin_call_comes_about(page: Page, objects: dict[
 def test_the_navigation_fits_one_line_and_reaches_every_list_by_keyboard(page: Page) -> None:
     page.resize(1024)
     page.open("?network")
-    rows = "return [...document.querySelectorAll('.pages')].map((row) => new Set([...row.children].map((a) => a.offsetTop)).size)"
-    assert page.run(rows) == [1, 1]
+    tops = "new Set([...row.children].map((link) => link.offsetTop))"
+    assert page.run(f"return [...document.querySelectorAll('.pages')].map((row) => {tops}.size)") == [1, 1]
     page.use("Oversight")
     page.sees("Settlement fails")
     page.run("document.querySelector('.pages [aria-current]').focus()")

@@ -90,8 +90,8 @@ def test_a_holding_is_proved_over_plain_http_and_saved(page: Page, explorer: Web
     page.wait()
     assert page.run("return [isSecureContext, typeof crypto.subtle]") == [False, "undefined"]
     page.press(Keys.TAB, Keys.ENTER)  # past the menu
-    page.use("Get and check the proof")
-    page.sees("The proof holds")
+    page.use("Fetch and verify the proof")
+    page.sees("The proof is valid")
     assert "Free 1,000,000" in page.text()
     page.picture("proof")
     page.use(page.text("a[download]"))
@@ -100,5 +100,5 @@ def test_a_holding_is_proved_over_plain_http_and_saved(page: Page, explorer: Web
     assert check_holding(data, bytes.fromhex(explorer.get("status")["genesis_hash"])).free == 1_000_000
     saved.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
     page.choose("main input[type=file]", saved)
-    page.sees("This proves nothing")
+    page.sees("The proof is invalid")
     page.logged("browser")  # It warns of any download over plain HTTP.

@@ -8,6 +8,7 @@ from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.features.repo.rows import RepoStatus
 from p2pledger.primitives.chain.genesis import ENGINES
 from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.responses.governance import ProposalStatus
@@ -42,6 +43,7 @@ def test_what_the_ledger_names_has_words() -> None:
     names |= {f"repo.{each.name.lower()}" for each in (*RepoKind, *RepoStatus)} | {f"engine.{each}" for each in ENGINES}
     for each in (each.encumbrancers for each in FEATURES if isinstance(each.encumbrancers, tuple)):
         names |= {f"for.{encumbrancer.name}" for encumbrancer in each}
+    names |= {f"cause.{cause}" for cause in BusinessCause}
     assert names <= set(WORDS["en"])
 
 

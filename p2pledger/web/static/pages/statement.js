@@ -21,17 +21,20 @@ export default async function ({ id, parameters }) {
   };
 }
 
-const place = () => [
-  { head: t("account"), cell: (line) => account(line) },
+const cause = (line) => (line.business_cause ? said("cause", line.business_cause) : line.what);
+
+/** The columns that say which balance a line belongs to. */
+const place = (balances) => [
+  balances.some((line) => line.account !== balances[0].account) && { head: t("account"), cell: (line) => account(line) },
   { head: t("asset"), cell: (line) => [asset(line.asset), line.bucket !== "free" && h("span", { class: "why" }, said("bucket", line.bucket))] },
-];
+].filter(Boolean);
 
 const statement = ({ adds_up, balances, lines, obligations }) => [
   h("h2", {}, t("statement.balances"), " ", adds_up ? mark("good", t("statement.adds_up")) : mark("bad", t("statement.differs"))),
   table({
     caption: t("statement.balances"),
     rows: balances,
-    columns: [...place(), ...["opening", "moved", "closing"].map((name) => ({ head: t(`statement.${name}`), cell: (line) => amount(line[name]), number: true }))],
+    columns: [...place(balances), ...["opening", "moved", "closing"].map((name) => ({ head: t(`statement.${name}`), cell: (line) => amount(line[name]), number: true }))],
   }),
   h("h2", {}, t("statement.moved")),
   lines.length ? table({
@@ -39,9 +42,10 @@ const statement = ({ adds_up, balances, lines, obligations }) => [
     rows: lines,
     columns: [
       { head: t("time"), cell: (line) => blockLink(line.height, time(line.time)), by: (line) => line.height },
-      ...place(),
-      { head: t("about"), cell: (line) => [reference("transaction", line.transaction, line.what), h("span", { class: "why" }, text(line.reference))] },
-      { head: t("counterparty"), cell: (line) => text(line.counterparty) },
+      ...place(balances),
+      { head: t("about"), cell: (line) => [reference("transaction", line.transaction, cause(line)), h("span", { class: "why" }, text(line.cause_detail))] },
+      { head: t("reference"), cell: (line) => text(line.business_cause ? line.own_reference : line.reference), by: (line) => line.own_reference },
+      { head: t("counterparty"), cell: (line) => text(line.business_counterparty || line.counterparty) },
       { head: t("amount"), cell: (line) => amount(line.amount), number: true },
       { head: t("balance"), cell: (line) => amount(line.balance), number: true },
     ],
