@@ -14,6 +14,9 @@ from p2pledger.web.resources import Limit, Resource, read
 
 __all__ = ["RESOURCES", "Step", "VoteLine", "steps_of", "votes_of"]
 
+_CATCHING_UP_MS: Final = 60_000
+"""After a halt or a jump of the clocks, empty blocks with older timestamps than this catch up. They show no delay."""
+
 
 @dataclass(frozen=True, slots=True)
 class Step:
@@ -56,8 +59,7 @@ class NodeLine:
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """``finality`` runs from a block's timestamp until ``node`` saw it final. Empty blocks count for delays only if
-    there are no others."""
+    """``finality`` runs from a block's timestamp until ``node`` saw it final."""
 
     node: str
     blocks: int
@@ -95,8 +97,7 @@ def activity(look: Look, limit: Limit = 200) -> Activity:
     heights = range(max(look.past.first_height, look.height - limit + 1), look.height + 1)
     proposed, signed, finalisations = Counter[str](), Counter[str](), 0
     delays_ms: defaultdict[str, list[int]] = defaultdict(list)
-    busy: list[tuple[str, int, int]] = []
-    empty: list[tuple[str, int, int]] = []
+    finality_ms = []
     for height in heights:
         block = look.block(height)
         header = block.header
@@ -106,14 +107,10 @@ def activity(look: Look, limit: Limit = 200) -> Activity:
         finalisations += bool(votes)
         seen = read_timing(look.directory, height, header.id)
         was_fetched_later = look.past.genesis.engine == "simplex" and not seen.notarised_ms
-        if seen.accepted_ms and not was_fetched_later:
-            sample = name, seen.accepted_ms - header.time_ms, seen.final_ms - header.time_ms
-            (busy if block.digests else empty).append(sample)
-    # After a halt or a jump of the clocks, empty blocks with old timestamps catch up. They measure no delay.
-    samples = busy or empty
-    for name, delay_ms, _ in samples:
-        delays_ms[name].append(delay_ms)
-    finality_ms = [each for *_, each in samples]
+        is_catching_up = not block.digests and seen.accepted_ms - header.time_ms > _CATCHING_UP_MS
+        if seen.accepted_ms and not was_fetched_later and not is_catching_up:
+            delays_ms[name].append(seen.accepted_ms - header.time_ms)
+            finality_ms.append(seen.final_ms - header.time_ms)
     seats = look.read.books.validators_in_force(look.block(look.height).header.epoch).members
     names = sorted({*proposed, *(seat.name for seat in seats)})
     lines = [NodeLine(name, proposed[name], signed[name], _delay(delays_ms[name])) for name in names]

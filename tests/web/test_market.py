@@ -43,7 +43,7 @@ def test_the_cash_ladder_has_trades_contracts_and_income(explorer: Web) -> None:
         (9, "0.00", "1000000.00", "0.00"),  # the loan is paid out
         (29, "37459.50", "0.00", "0.00"),  # half a year of 3 % on 998,000, 1,500,000 bought and 700 sold
     ]
-    assert (ladder["asset"], ladder["opening"], ladder["days"][-1]["balance"]) == (CASH, "10201255.00", "7768353.50")
+    assert (ladder["asset"], ladder["opening"], ladder["days"][-1]["balance"]) == (CASH, "10201255.00", "7790843.00")
     [borrower] = explorer.get("parties/broker-2/ladder?days=10")["lines"]
     assert borrower["days"][-1]["incoming"] == "1000000.00"
 

@@ -1,9 +1,5 @@
 """The scenario ``multi_venue_equity``, played once: its report, and its day in the explorer."""
 
-import json
-import signal
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,11 +11,10 @@ from p2pledger.cli.app import app
 from p2pledger.demo.venues import plan
 from p2pledger.web.launcher import address_in
 from tests.web.browser.conftest import Page, chromium
+from tests.web.browser.screenshot import DEMO, played
 from tests.web.conftest import Web
 
 pytestmark = pytest.mark.slow
-
-DEMO = ["demo", "--scenario", "multi_venue_equity"]
 
 
 @pytest.fixture(scope="module")
@@ -29,13 +24,8 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def report(directory: Path) -> Iterator[Any]:
-    command = [sys.executable, "-m", "p2pledger", *DEMO, "-n", "1", "-d", directory, "--json", "--explorer", "--stay"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
-        try:
-            yield json.loads(process.stdout.readline())
-        finally:
-            process.send_signal(signal.SIGTERM)
-            assert "Traceback" not in process.communicate()[1]
+    with played(directory) as found:
+        yield found
 
 
 def test_waiting_saves_funding_and_costs_credit_and_losses(report: Any) -> None:
