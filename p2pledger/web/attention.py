@@ -40,8 +40,6 @@ from p2pledger.web.network import validators
 from p2pledger.web.read_context import Look, TooLong
 from p2pledger.web.resources import Limit, Resource, read
 
-__all__ = ["KINDS", "RESOURCES"]
-
 MAX_ROWS: Final = 10_000
 """Rows read for one kind."""
 _RECENT_MS: Final = 30 * DAY_MS

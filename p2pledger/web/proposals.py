@@ -13,8 +13,6 @@ from p2pledger.web.chain import OperationLine
 from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Offset, Resource, read
 
-__all__ = ["RESOURCES"]
-
 
 @dataclass(frozen=True, slots=True)
 class ProposalOption:

@@ -18,8 +18,6 @@ from p2pledger.primitives.text.rates import rate_text
 from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Limit, Resource, read
 
-__all__ = ["RESOURCES"]
-
 
 @dataclass(frozen=True, slots=True)
 class RepoList:

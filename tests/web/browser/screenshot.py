@@ -33,10 +33,10 @@ def main() -> None:
     with TemporaryDirectory() as folder, played(Path(folder)) as report, chromium() as driver:
         page = Page(driver, address_in(Path(folder)).rstrip("/"))
         Web(page.address).reach(report["height"])
-        page.resize(1100, 800)
+        driver.execute_cdp_cmd("Emulation.setScrollbarsHidden", {"hidden": True})
+        page.resize(1100, 826)
         page.open("")
         page.sees("Uncovered losses")
-        driver.execute_cdp_cmd("Emulation.setScrollbarsHidden", {"hidden": True})
         driver.save_screenshot(PICTURE)
 
 
