@@ -14,6 +14,7 @@ from operator import itemgetter
 from typing import Final
 
 from p2pledger import core
+from p2pledger.data.business import BUCKETS, LAST_DAY, postings, trades
 from p2pledger.data.columns import COLUMNS, SCHEMA_VERSION, Column, Row, decimal_text
 from p2pledger.data.movements import merged
 from p2pledger.data.source import Owners, Source, pages
@@ -42,14 +43,11 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import operation_name
-from p2pledger.primitives.text.dates import day_of_text
 
 __all__ = ["TABLES", "DataTable", "table_named"]
 
-_BUCKETS: Final = {int(bucket): bucket.name.lower() for bucket in Bucket}
 _OPERATIONS: Final = {code: operation_name(kind) for code, kind in OPERATIONS.items()}
 _NOTHING: Final = Holding().encode()
-_LAST_DAY: Final = day_of_text("9999-12-31")
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +169,7 @@ def _movements(source: Source) -> Iterator[Row]:
 def _side(owners: Owners, height: int, asset: bytes, account: bytes, bucket: int, held_for: bytes) -> Row:
     if not account:
         return None, None, None, None
-    return account.hex(), owners.name(account, height, asset), _BUCKETS[bucket], held_for.hex() or None
+    return account.hex(), owners.name(account, height, asset), BUCKETS[bucket], held_for.hex() or None
 
 
 def _holdings(source: Source) -> Iterator[Row]:
@@ -257,7 +255,7 @@ def _instructed(source: Source, shown: Iterable[tuple[int, bytes, bytes]]) -> It
                 row.counterparty.hex() or None, owners.name(row.counterparty, height),
                 *(status.name.lower() for status in (row.origin, row.processing, row.matched, row.settlement)),
                 row.reason.value or None, row.rule or None,
-                *(day if day <= _LAST_DAY else None for day in (row.trade_day, row.settle_day)),
+                *(day if day <= LAST_DAY else None for day in (row.trade_day, row.settle_day)),
                 *(moment.time_ms or None for moment in (row.entry, row.irrevocable, row.final)),
                 row.leg_count, row.pair.hex() or None, row.is_principal,
             )  # fmt: skip
@@ -383,10 +381,24 @@ _ALL: Final = (
     DataTable("holdings", "a holding after a block that changed it", f"{_HOLDING} change", _holdings),
     DataTable(
         "movements",
-        "units that changed account or bucket",
+        "a transfer between accounts or buckets; postings has its business cause",
         """transaction_index transaction_id asset amount from_account from_party from_bucket from_held_for
         to_account to_party to_bucket to_held_for cause operation""",
         _movements,
+    ),
+    DataTable(
+        "postings",
+        "a movement from the side of one account, with its business cause and reference",
+        """transaction_index transaction_id account party asset amount change from_bucket to_bucket
+        business_cause own_reference cause_detail cause_id counterparty_account counterparty""",
+        postings,
+    ),
+    DataTable(
+        "trades",
+        "a trade, in the block in which it or its first part settled",
+        """trade_id trade_index method venue seller_account seller buyer_account buyer asset quantity price currency
+        amount seller_reference buyer_reference trade_date settlement_date status""",
+        trades,
     ),
     DataTable("instructions", "an instruction after a block that changed it", _INSTRUCTION, _instructions),
     DataTable(

@@ -7,7 +7,9 @@ A mark is 8 bytes and a number. The index stores it with the height (``storage/i
                                   1, 2, ...           this transaction of the block changed or named it
                                   OWN_ROWS            its rows changed
                                   IN_TABLE + table    a row of this table changed that names it
-    ``reference_mark``            3 bytes of the id   an instruction with this reference entered or retired
+    of a contract's id            1, 2, ...           this transaction of the block named it
+                                  IN_TABLE + table    a row of this table changed that names it
+    ``reference_mark``            3 bytes of the id   an instruction or contract with this reference entered or retired
     ``record_mark``               0                   the record retired
     of another record's id        IN_TABLE + table    the record retired
 
@@ -26,6 +28,7 @@ from p2pledger import core
 from p2pledger.ledger import proofs
 from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.ledger.market.conditions.retired import RetiredIds
+from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.retention.feature import RETENTION
 from p2pledger.ledger.market.features.retention.rows import RetiredRoot
 from p2pledger.ledger.market.holdings.packed import Page
@@ -68,6 +71,7 @@ _PREFIXES: Final = {kind.row.table: kind.prefix for name, kind in KINDS.items() 
 """By table, the bytes before the identifier in the keys of the records that can be named by their first digits."""
 _UNSEARCHED: Final = frozenset({*BOOKKEEPING, *OF_INSTRUCTIONS, Table.HOLDINGS, Table.ENCUMBRANCES, Table.NATIVE})
 """Tables that name no instruction, or whose keys follow from an instruction's legs."""
+_NAME_CONTRACTS: Final = frozenset({Table.CONTRACTS, Table.OBLIGATIONS, Table.ORDERS, Table.SHARED})
 _DEPENDANTS: Final = frozenset({Table.LEGS, Table.AFFIRMATIONS})
 _IDENTIFIER: Final = re.compile(b"(?=\xc4\x20(.{32}))", re.DOTALL)
 """32 bytes in MessagePack."""
@@ -132,10 +136,15 @@ def row_marks(
         return
     named: set[bytes] = set()
     for key, before, after in changes:
+        if table == Table.CONTRACTS and key[0] == ContractRow.kind and not (before and after):
+            reference = ContractRow.decode(before or after or b"").decoded_terms().contractID
+            yield reference_mark(reference), int.from_bytes(key[1:4], "big")
         if not is_bookkeeping(table, key):
             named.update([key[at : at + 32] for at in range(min(len(key), len(key.rstrip(b"\0")) + 4) - 31)])
             named.update(_IDENTIFIER.findall(before or b""), _IDENTIFIER.findall(after or b""))
     yield from ((each[:8], IN_TABLE + table) for each in _instructions_among(named, states))
+    if table in _NAME_CONTRACTS:
+        yield from ((each[:8], IN_TABLE + table) for each in _contracts_among(named, states))
 
 
 def transaction_marks(
@@ -148,7 +157,8 @@ def transaction_marks(
     for columns in batches if wanted else ():
         for index in wanted.intersection(range(first, first + columns.count)):
             data = columns.transaction(index - first)
-            named = _instructions_among(set(_IDENTIFIER.findall(data)), states)
+            identifiers = set(_IDENTIFIER.findall(data))
+            named = _instructions_among(identifiers, states) + _contracts_among(identifiers, states)
             if outcome.receipt(index).code in _NOT_IN_STATE:
                 operations = SignedTransaction.decode(data, limit_bytes=len(data)).transaction.operations
                 named += [getattr(each, "instruction", b"") for each in operations]
@@ -160,3 +170,9 @@ def _instructions_among(identifiers: set[bytes], states: Sequence[core.Version])
     table = int(Table.INSTRUCTIONS)
     having = [state for state in states if state.has_any(table, identifiers)]
     return list({each for state in having for each in identifiers if state.get(table, each)})
+
+
+def _contracts_among(identifiers: set[bytes], states: Sequence[core.Version]) -> list[bytes]:
+    table = int(Table.CONTRACTS)
+    having = [state for state in states if state.count(table)]
+    return list({each for state in having for each in identifiers if state.get(table, ContractRow.key(each))})

@@ -8,11 +8,11 @@ payments (a basket), the ledger does not know the price of each, and the line ha
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cache, lru_cache, partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
@@ -26,6 +26,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.frozen_records import replace
@@ -41,7 +42,7 @@ from p2pledger.server.index.past import Past
 __all__ = ["Trade", "trades"]
 
 _PRICE_DECIMALS: Final = 8
-_MOST_REMEMBERED: Final = 65_536
+_MAX_CACHED: Final = 65_536
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +92,7 @@ def trades(
     for height, changes in instructions.blocks(after, newest_first=newest_first):
         found = [
             trade
-            for each, moment in _first_settled(instructions, changes, is_told)
+            for each, moment in first_settled(instructions, changes, is_told)
             for trade in pricing.of_instruction(each.key, moment, each.books)
         ]
         if not venue:
@@ -103,7 +104,7 @@ def trades(
                 yield trade
 
 
-def _first_settled(
+def first_settled(
     instructions: Instructions, changes: Sequence[Change], is_told: Callable[[Found], bool]
 ) -> list[tuple[Found, Moment]]:
     """Return the instructions that stand for a trade whose first piece settled in a block, with that moment.
@@ -124,41 +125,40 @@ def _first_settled(
     return [first[key] for key in sorted(first)]
 
 
-class _Pricing:
-    """Pairs deliveries with their payments."""
+class Deal(NamedTuple):
+    """The securities that one party delivers to another, and the payments for them. Both lists have a leg."""
 
-    def __init__(self, read: Reading) -> None:
-        self._read = read
-        self._asset = cache(partial(require_asset, read.books))
-        self._holder = lru_cache(_MOST_REMEMBERED)(partial(holder_of, read.books))
-        self.name = lru_cache(_MOST_REMEMBERED)(self._name)
+    way: str
+    deliveries: list[LegRow]
+    payments: list[LegRow]
 
-    def _name(self, account: bytes, asset: bytes | None = None) -> str:
-        return party_text(Books(self._read.scope.known(self._read.version, asset)), account)
 
-    def of_instruction(self, key: bytes, settled: Moment, books: Books | None = None) -> Iterator[Trade]:
-        """Yield the trades of an instruction that the reader may see. ``books``: an earlier state that has it."""
-        books = books or self._read.books
-        row = require_instruction(books, key)
-        venue = self.name(row.by) if row.origin is Origin.VENUE else ""
-        what = row.reference, row.trade_day, "instruction", key
-        legs, scope = agreed_legs(books, key), self._read.scope
-        hidden = hidden_legs(scope, self._read.books, replace(row, leg_count=len(legs)), legs)
-        for part, pair in enumerate(self._paired([leg for at, leg in enumerate(legs) if at not in hidden]), 1):
-            values = *self._terms(*pair), *what, part
-            yield Trade(settled.time_ms, settled.height, venue, *values)
+class Pairing:
+    """Pairs deliveries with their payments. ``books`` says which party owns an account."""
 
-    def of_transactions(self, past: Past, height: int) -> Iterator[Trade]:
+    def __init__(self, books: Books, scope: Reader) -> None:
+        self._books, self._scope = books, scope
+        self.asset = cache(partial(require_asset, books))
+        self._holder = lru_cache(_MAX_CACHED)(partial(holder_of, books))
+
+    def of_instruction(self, books: Books, key: bytes) -> Iterator[Deal]:
+        """Yield the deals of an instruction as agreed, without hidden fees. ``books`` is a state that has it."""
+        row, legs = require_instruction(books, key), agreed_legs(books, key)
+        hidden = hidden_legs(self._scope, self._books, replace(row, leg_count=len(legs)), legs)
+        return self._deals("instruction", [leg for at, leg in enumerate(legs) if at not in hidden])
+
+    def of_transactions(self, past: Past, height: int) -> Iterator[tuple[bytes, list[Deal]]]:
+        """Yield the identifier and the deals of each transaction that trades by transfers or takes an offer."""
         ids, codes, _ = past.index.receipts(height)
         if not ids:
             return
-        block, batches = block_at(past, height)
+        _, batches = block_at(past, height)
         before, placed = Books(past.index.at(height - 1)), dict[bytes, PlaceOffer]()
         for index, data in enumerate(batch.transaction(at) for batch in batches for at in range(batch.count)):
             if any(codes[4 * index : 4 * index + 2]):
                 continue
             signed = SignedTransaction.decode(data, limit_bytes=len(data), known_id=ids[32 * index : 32 * index + 32])
-            transfers, found = [], []
+            transfers, found = list[LegRow](), list[Deal]()
             for each in signed.transaction.operations:
                 if isinstance(each, Transfer):
                     transfers.append(LegRow(each.source, each.target, each.asset, each.amount))
@@ -169,38 +169,79 @@ class _Pricing:
                     assert offer is not None, "an offer was taken that was never placed"
                     given = LegRow(offer.by, each.by, offer.gives, offer.gives_amount * each.lots)
                     taken = LegRow(each.by, offer.by, offer.takes, offer.takes_amount * each.lots)
-                    found += [("offer", pair) for pair in self._paired((given, taken))]
-            found += [("transfer", pair) for pair in self._paired(transfers)]
-            for part, (way, pair) in enumerate(found, 1):
-                if any(self._read.scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in pair if leg):
-                    yield Trade(block.header.time_ms, height, "", *self._terms(*pair), "", 0, way, signed.id, part)
+                    found += self._deals("offer", (given, taken))
+            if found := [*found, *self._deals("transfer", transfers)]:
+                yield signed.id, found
 
-    def _paired(self, legs: Sequence[LegRow]) -> Iterator[tuple[LegRow, LegRow | None]]:
-        """Each delivery that its buyer pays for, with the payment if it is for this delivery alone."""
-        sides: defaultdict[tuple[bytes, bytes], tuple[list[LegRow], list[LegRow]]] = defaultdict(lambda: ([], []))
+    def _deals(self, way: str, legs: Sequence[LegRow]) -> Iterator[Deal]:
+        sides: defaultdict[tuple[bytes, bytes], Deal] = defaultdict(lambda: Deal(way, [], []))
         for leg in legs:
             giver, taker = self._holder(leg.giver), self._holder(leg.taker)
             if giver == taker:
                 continue
-            if self._asset(leg.asset).kind is AssetKind.SECURITY:
-                sides[giver, taker][0].append(leg)
+            if self.asset(leg.asset).kind is AssetKind.SECURITY:
+                sides[giver, taker].deliveries.append(leg)
             else:
-                sides[taker, giver][1].append(leg)
-        for deliveries, payments in sides.values():
-            if len(deliveries) == len({leg.asset for leg in payments}) == 1:
-                first = payments[0]
-                yield deliveries[0], LegRow(first.giver, first.taker, first.asset, sum(leg.amount for leg in payments))
-            elif payments:
-                yield from ((delivery, None) for delivery in deliveries)
+                sides[taker, giver].payments.append(leg)
+        return (deal for deal in sides.values() if deal.deliveries and deal.payments)
+
+
+def total_by_asset(legs: Sequence[LegRow]) -> list[LegRow]:
+    """Return the first leg of each asset, with the amount of all its legs."""
+    totals: dict[bytes, LegRow] = {}
+    for leg in legs:
+        earlier = totals.get(leg.asset)
+        totals[leg.asset] = leg if earlier is None else replace(earlier, amount=earlier.amount + leg.amount)
+    return list(totals.values())
+
+
+def price_of(value: Decimal, quantity: Decimal) -> Decimal:
+    """Return the price of one unit, rounded to 8 decimals."""
+    price = value / quantity
+    rounded = Decimal(f"{price:.{_PRICE_DECIMALS}f}")
+    return price if price == rounded else rounded
+
+
+class _Pricing:
+    """Turns deals into lines of the feed, with the names that the reader may know."""
+
+    def __init__(self, read: Reading) -> None:
+        self._read, self._pairing = read, Pairing(read.books, read.scope)
+        self.name = lru_cache(_MAX_CACHED)(self._name)
+
+    def _name(self, account: bytes, asset: bytes | None = None) -> str:
+        return party_text(Books(self._read.scope.known(self._read.version, asset)), account)
+
+    def of_instruction(self, key: bytes, settled: Moment, books: Books | None = None) -> Iterator[Trade]:
+        """Yield the trades of an instruction that the reader may see. ``books``: an earlier state that has it."""
+        books = books or self._read.books
+        row = require_instruction(books, key)
+        venue = self.name(row.by) if row.origin is Origin.VENUE else ""
+        for part, (way, delivery, payment) in enumerate(_lines(self._pairing.of_instruction(books, key)), 1):
+            terms = self._terms(delivery, payment)
+            yield Trade(settled.time_ms, settled.height, venue, *terms, row.reference, row.trade_day, way, key, part)
+
+    def of_transactions(self, past: Past, height: int) -> Iterator[Trade]:
+        time_ms, scope = past.index.time_at(height) or 0, self._read.scope
+        for identifier, deals in self._pairing.of_transactions(past, height):
+            for part, (way, delivery, payment) in enumerate(_lines(deals), 1):
+                if any(scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in (delivery, payment) if leg):
+                    yield Trade(time_ms, height, "", *self._terms(delivery, payment), "", 0, way, identifier, part)
 
     def _terms(
         self, delivery: LegRow, payment: LegRow | None
     ) -> tuple[bytes, Decimal, Decimal | None, Decimal | None, bytes, str, str]:
-        quantity = amount_of(delivery.amount, self._asset(delivery.asset).decimals)
+        quantity = amount_of(delivery.amount, self._pairing.asset(delivery.asset).decimals)
         parties = self.name(delivery.giver, delivery.asset), self.name(delivery.taker, delivery.asset)
         if payment is None:
             return delivery.asset, quantity, None, None, b"", *parties
-        value = amount_of(payment.amount, self._asset(payment.asset).decimals)
-        price = value / quantity
-        rounded = Decimal(f"{price:.{_PRICE_DECIMALS}f}")
-        return delivery.asset, quantity, price if price == rounded else rounded, value, payment.asset, *parties
+        value = amount_of(payment.amount, self._pairing.asset(payment.asset).decimals)
+        return delivery.asset, quantity, price_of(value, quantity), value, payment.asset, *parties
+
+
+def _lines(deals: Iterable[Deal]) -> Iterator[tuple[str, LegRow, LegRow | None]]:
+    """Yield each delivery, with the payment if it is for this delivery alone."""
+    for way, deliveries, payments in deals:
+        totals = total_by_asset(payments)
+        for delivery in deliveries:
+            yield way, delivery, totals[0] if len(deliveries) == len(totals) == 1 else None

@@ -156,16 +156,15 @@ class Index(IndexReader):
                 self._migrate()
 
     def _migrate(self) -> None:
-        """Bring an earlier format to this one. Blocks of format 2 get no headers and no marks.
+        """Bring the tables of format 2 to this format. Its blocks get no headers and no marks.
 
         Business causes need the blocks to be executed again, so the follower adds them later (``add_causes``).
         """
         write = self._writer
-        if write.execute("PRAGMA user_version").fetchone()[0] < 3:
-            for table in ADDED_TABLES:
-                write.execute(f"CREATE TABLE {table}")
-            write.execute("CREATE INDEX entries_by_height ON entries (height)")
-            write.execute("INSERT INTO segments SELECT tbl, tbl, -1, count(*) FROM rows GROUP BY tbl")
+        for table in ADDED_TABLES:
+            write.execute(f"CREATE TABLE {table}")
+        write.execute("CREATE INDEX entries_by_height ON entries (height)")
+        write.execute("INSERT INTO segments SELECT tbl, tbl, -1, count(*) FROM rows GROUP BY tbl")
         write.execute("ALTER TABLE entries ADD COLUMN causes BLOB")
         write.execute("INSERT INTO meta SELECT 'explained', 0 FROM entries LIMIT 1")
         write.execute(f"PRAGMA user_version = {INDEX_FORMAT}")

@@ -40,7 +40,7 @@ __all__ = [
 _T = TypeVar("_T")
 INDEX_FILE: Final = "index.db"
 INDEX_FORMAT: Final = 4
-_READABLE_FORMATS: Final = (2, 3, INDEX_FORMAT)
+_READABLE_FORMATS: Final = (2, INDEX_FORMAT)
 """A file of any other format is rebuilt."""
 ADDED_TABLES: Final = (
     "segments (segment INTEGER PRIMARY KEY, tbl INTEGER NOT NULL, after INTEGER NOT NULL, versions INTEGER NOT NULL)",
@@ -127,7 +127,7 @@ class IndexReader:
             )
             self._reader.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
             [self._format] = self._reader.execute("PRAGMA user_version").fetchone()
-            for table in ADDED_TABLES if self._format == 2 else ():
+            for table in ADDED_TABLES if self._format != INDEX_FORMAT else ():
                 self._reader.execute(f"CREATE TEMP TABLE {table}")
             self._causes = "causes" if self._format == INDEX_FORMAT else "NULL"
 

@@ -29,6 +29,7 @@ from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
+    from p2pledger.reports.trail.contracts import Execution
     from p2pledger.reports.trail.proof import ProvedTrail
     from p2pledger.reports.trail.steps import Authority, Step
 
@@ -42,8 +43,10 @@ _NOT_PROVED: Final = "that no record or transaction is left out altogether, and 
 
 @command
 def trail(
-    what: Annotated[str, typer.Argument(help="An ISIN, ISIN@REGISTER, a party, or an instruction's reference or id.")],
-    kind: Annotated[str, typer.Option("--kind", help="instrument, party or instruction, if WHAT is ambiguous.")] = "",
+    what: Annotated[
+        str, typer.Argument(help="An ISIN, a party, or the reference or id of an instruction or contract.")
+    ],
+    kind: Annotated[str, typer.Option("--kind", help="instrument, party, instruction or contract.")] = "",
     proof: Annotated[Path | None, typer.Option("--proof", help="Also write a file that proves the trail.")] = None,
     first: FromOption = "",
     last: ToOption = "",
@@ -203,12 +206,25 @@ def _lines(step: Step) -> Iterator[str]:
         yield from (f"    signed for {_authority_text(each)}" for each in action.authorities)
         if action.refusal:
             yield f"    REFUSED: {action.refusal}"
+    for execution in step.executions:
+        yield "  execution"
+        yield from (f"    {name}: {value}" for name, value in _execution_fields(execution))
     for change in step.changes:
         yield f"  {change.record} {change.of}"
         if not any(each.before for each in change.fields):
             yield "    new: " + ", ".join(f"{each.field} {each.after}" for each in change.fields)
             continue
         yield from (f"    {each.field}: {each.before or 'none'} -> {each.after or 'none'}" for each in change.fields)
+
+
+def _execution_fields(execution: Execution) -> Iterator[tuple[str, str]]:
+    yield "terms", execution.terms_hash.hex()
+    yield "state before", execution.state_before
+    for each in execution.observed:
+        yield "observed", f"{each.name} of {each.day} is {each.value}, published by {each.publisher}"
+    for event in execution.events:
+        yield "event", f"{event.type} at {event.time}, payoff {event.payoff} {event.currency}".strip()
+    yield "state after", execution.state_after
 
 
 def _value(text: str) -> str | Decimal:
@@ -222,6 +238,9 @@ def _rows(step: Step) -> Iterator[tuple[str | Decimal, ...]]:
         signed = "; ".join(map(_authority_text, action.authorities))
         for operation in action.operations:
             yield "operation", operation, action.transaction.hex(), "", "", "", signed, action.refusal
+    for number, execution in enumerate(step.executions, 1):
+        for name, value in _execution_fields(execution):
+            yield "execution", "contract", str(number), name, "", value, "", ""
     for change in step.changes:
         for each in change.fields:
             yield "change", change.record, change.of, each.field, _value(each.before), _value(each.after), "", ""

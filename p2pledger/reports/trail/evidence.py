@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from p2pledger import core
 from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.market.features.contracts.rows import ContractRow, MarginRow
 from p2pledger.ledger.market.features.settlement.fees import hidden_legs
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.ledger.market.features.settlement.views import concerns
@@ -17,6 +18,7 @@ from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.tables import Table
 from p2pledger.network import contents
 from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.reports.trail.steps import Evidence, Executed, Witness
 from p2pledger.reports.trail.subject import Subject
 
@@ -47,11 +49,13 @@ def select_evidence(block: Candidates, subject: Subject, read: Reading) -> Evide
     changed = {
         place
         for place in block.changed
-        if not is_bookkeeping(*place) and subject.covers(*place, before, after) and _may_read(read, block, *place)
+        if not is_bookkeeping(*place) and subject.covers(*place, before, after)
+        # Only a reader of one side finds a contract, and its view shows the same rows.
+        if (subject.kind == "contract" and place[0] is Table.CONTRACTS) or _may_read(read, block, *place)
     }
     if not changed and not subject.is_in(*(batch.data for batch in block.batches)):
         return None
-    causes = block.causes(changed)
+    causes = _contract_causes(block, subject.marks[0]) if subject.kind == "contract" else block.causes(changed)
     everything = enumerate(batch.transaction(at) for batch in block.batches for at in range(batch.count))
     transactions = tuple(
         Executed(index, signed, block.receipt(index))
@@ -61,7 +65,25 @@ def select_evidence(block: Candidates, subject: Subject, read: Reading) -> Evide
     if not changed and not transactions:
         return None
     states = Witness(block.before.get), Witness(block.after.get)
-    return Evidence(block.header, *states, tuple(sorted(changed)), transactions, None in causes or not block.batches)
+    has_tasks = None in causes or not (transactions if subject.kind == "contract" else block.batches)
+    return Evidence(block.header, *states, tuple(sorted(changed)), transactions, has_tasks)
+
+
+def _contract_causes(block: Candidates, identifier: bytes) -> set[int | None]:
+    """Return the transaction that agreed a contract, which does not name it, or None if one of its tasks was due."""
+    before, after = Books(block.before), Books(block.after)
+    old, new = (books.row(ContractRow, ContractRow.key(identifier)) for books in (before, after))
+    if old is not None:
+        margin = before.row(MarginRow, MarginRow.key(identifier))
+        is_due = any(0 < each.next_ms <= block.header.time_ms for each in (old, margin) if each)
+        return {None} if is_due or new is None else set()
+    everything = enumerate(batch.transaction(at) for batch in block.batches for at in range(batch.count))
+    return {
+        index
+        for index, signed in everything
+        if new is not None and new.terms.salt in signed
+        if new.terms in SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.operations
+    }
 
 
 def _may_read(read: Reading, block: Candidates, table: Table, key: bytes) -> bool:

@@ -21,7 +21,7 @@ from p2pledger.primitives.responses.history import ENTRY_KINDS, MovementEntry
 from p2pledger.reports.blocks import block_at
 from p2pledger.reports.trail.evidence import Candidates, Place, select_evidence
 from p2pledger.reports.trail.steps import Evidence
-from p2pledger.reports.trail.subject import Subject
+from p2pledger.reports.trail.subject import RECORDS, Subject
 from p2pledger.server.index.past import Past
 from p2pledger.server.index.retired import retired_at
 from p2pledger.storage.index_reader import IndexReader
@@ -29,14 +29,16 @@ from p2pledger.storage.index_reader import IndexReader
 
 def is_indexed(past: Past, subject: Subject, after: int) -> bool:
     """Return whether the index serves this trail. The whole life of a party or an instrument is executed faster."""
-    return past.index.marked_from <= max(after, past.index.base) + 1 and (subject.kind == "instruction" or after > 0)
+    after = max(after, subject.entry_height - 1) if subject.kind == "contract" else after
+    return past.index.marked_from <= max(after, past.index.base) + 1 and (subject.kind in RECORDS or after > 0)
 
 
 def indexed_evidence(past: Past, read: Reading, subject: Subject, after: int) -> Iterator[Evidence]:
     """Yield the evidence of the blocks above height ``after``, up to the reading's. Pruned if one is gone."""
     index, last = past.index, read.place.height
-    past.require_state(after if subject.kind != "instruction" else max(after, subject.entry_height - 1))
-    blocks = _of_instruction if subject.kind == "instruction" else _of_period
+    past.require_state(max(after, subject.entry_height - 1))
+    after = max(after, subject.entry_height - 1) if subject.kind == "contract" else after
+    blocks = _of_record if subject.kind in RECORDS else _of_period
     for height, places, numbers in blocks(index, subject, after, last):
         block, batches = block_at(past, height)
         ids, codes, _ = index.receipts(height)
@@ -63,7 +65,7 @@ def marked_heights(index: IndexReader, subject: Subject, after: int, last: int) 
     return dict(sorted(found.items()))
 
 
-def _of_instruction(
+def _of_record(
     index: IndexReader, subject: Subject, after: int, last: int
 ) -> Iterator[tuple[int, Collection[Place], set[int]]]:
     """Yield each marked height, the rows that may have changed there, and the numbers of the marks."""
@@ -73,9 +75,8 @@ def _of_instruction(
             places.update((Table.ENCUMBRANCES, key + mark) for key in subject.holdings)
             for table in marks.OF_INSTRUCTIONS:
                 places.update((table, key) for _, key, _ in index.rows_between(table, height, height, mark))
-        for table in {
-            Table(number - marks.IN_TABLE) for number in numbers - {marks.OWN_ROWS} if number >= marks.IN_TABLE
-        }:
+        tables = {Table(number - marks.IN_TABLE) for number in numbers - {marks.OWN_ROWS} if number >= marks.IN_TABLE}
+        for table in tables | ({Table.ENCUMBRANCES} if subject.kind == "contract" else set()):
             places.update((table, key) for _, key, _ in index.rows_between(table, height, height))
         yield height, [at for at in places if index.row(*at, height) != index.row(*at, height - 1)], numbers
 
@@ -99,7 +100,7 @@ def _causes(
 ) -> set[int | None]:
     """Return the transactions that touched the subject, by their position; None stands for scheduled tasks."""
     numbers = set(marked)
-    if subject.kind != "instruction":
+    if subject.kind not in RECORDS:
         for table, key in changed:
             if table is Table.INSTRUCTIONS:
                 numbers.update(number for _, at, number in index.marks(key[:8]) if at == height)

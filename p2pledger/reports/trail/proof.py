@@ -140,14 +140,16 @@ def provable_height(past: Past) -> int:
 def proved_period(past: Past, read: Reading, subject: Subject, after: int = 0) -> tuple[Reading, int]:
     """Return the reading and the height ``after`` for ``records_of``, which needs a header for each block.
 
-    An instruction's period begins with its first step, and ends before its retirement.
+    The period of an instruction or contract begins with its first step, and ends before its retirement.
     """
     if subject.last_height:
         read = reading_at(past, subject.last_height, read.scope)
     after = min(after, read.place.height)
     for mark in subject.marks if subject.kind == "instruction" else ():  # An earlier trade may have had its identifier.
         after = max([after, *retirement_of(past.index, (Table.INSTRUCTIONS, mark), read.place.height)])
-    if subject.kind == "instruction" and is_indexed(past, subject, after):
+    if subject.kind == "contract":
+        after = max(after, subject.entry_height - 1)
+    elif subject.kind == "instruction" and is_indexed(past, subject, after):
         after = min(marked_heights(past.index, subject, after, read.place.height), default=after + 1) - 1
     return read, after
 
@@ -361,7 +363,7 @@ def _checked_step(evidence: Evidence, subject: Subject) -> Step:
     for place in evidence.changed:
         if before.read(*place) == after.read(*place) or not subject.covers(*place, before, after):
             raise PeerFault(f"a record at height {evidence.header.height} is no change of it", code="wrong_subject")
-    return step_of(evidence)
+    return step_of(evidence, subject=subject)
 
 
 def _state(header: Header, rows: Sequence[bytes]) -> Witness:

@@ -42,11 +42,11 @@ class Replayed:
 def trail(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterator[Step]:
     """The steps above height ``after``, as far as the reader may see them."""
     if is_indexed(past, subject, after):
-        yield from (step_of(each, read.scope) for each in indexed_evidence(past, read, subject, after))
+        yield from (step_of(each, read.scope, subject) for each in indexed_evidence(past, read, subject, after))
         return
     for block in replay(past, read.place.height, after):
         if block.header.height > after and (evidence := evidence_of(block, subject, read)):
-            yield step_of(evidence, read.scope)
+            yield step_of(evidence, read.scope, subject)
 
 
 def replay(past: Past, last: int, after: int = 0) -> Iterator[Replayed]:

@@ -9,6 +9,7 @@ from typing import Any, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
+from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.marks import is_bookkeeping
 from p2pledger.ledger.receipts import Receipt
@@ -22,7 +23,9 @@ from p2pledger.primitives.notation.operations import operation_plain
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.reports.trail.contracts import Execution, executions_of, readable
 from p2pledger.reports.trail.rows import Change, account_text, change_of
+from p2pledger.reports.trail.subject import Subject
 
 __all__ = ["Action", "Authority", "Evidence", "Executed", "Step", "Witness", "step_of"]
 
@@ -108,17 +111,27 @@ class Step:
     has_due_work: bool
     actions: tuple[Action, ...]
     changes: tuple[Change, ...]
+    executions: tuple[Execution, ...] = ()
+    """Only in the trail of a contract."""
 
 
-def step_of(evidence: Evidence, scope: Reader | None = None) -> Step:
+def step_of(evidence: Evidence, scope: Reader | None = None, subject: Subject | None = None) -> Step:
     """Without a ``scope`` it names the owners of all accounts."""
     header = evidence.header
     before, after = (Books(scope.known(each) if scope else each) for each in (evidence.before, evidence.after))
     actions = tuple(_action(each, before, after) for each in evidence.transactions)
     gone = {key for table, key in evidence.changed if table is Table.INSTRUCTIONS and not after.read(table, key)}
     shown = [(table, key) for table, key in evidence.changed if table not in _DEPENDANTS or key[:32] not in gone]
-    changes = tuple(change_of(table, key, before, after) for table, key in shown)
-    return Step(header.height, header.time_ms, header.id, evidence.has_due_work, actions, changes)
+    changes = {place: change_of(*place, before, after) for place in shown}
+    executions: tuple[Execution, ...] = ()
+    if subject is not None and subject.kind == "contract":
+        place = Table.CONTRACTS, ContractRow.key(subject.marks[0])
+        if place in changes:
+            changes[place] = readable(changes[place], place[1], before, after)
+            executions = executions_of(subject.marks[0], header, evidence.before, after)
+    return Step(
+        header.height, header.time_ms, header.id, evidence.has_due_work, actions, tuple(changes.values()), executions
+    )
 
 
 def _action(executed: Executed, before: Books, after: Books) -> Action:

@@ -11,15 +11,17 @@ from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of, require_instruction
 from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.marks import BOOKKEEPING, OF_INSTRUCTIONS
+from p2pledger.ledger.marks import BOOKKEEPING, IN_TABLE, OF_INSTRUCTIONS
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import Asset, Party, Table, holding_key
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.text.display import plain_of
 from p2pledger.reports.names import find_assets, find_party
@@ -27,12 +29,16 @@ from p2pledger.reports.period import reading_at
 from p2pledger.reports.successors import successors_of
 from p2pledger.reports.trail.rows import account_text
 from p2pledger.server.index.past import Past
-from p2pledger.server.index.retired import instructions_named
+from p2pledger.server.index.retired import contracts_named, instructions_named, is_contract_named
 
-__all__ = ["BOOKKEEPING", "KINDS", "OF_INSTRUCTIONS", "Subject", "find_subject", "subject_of"]
+__all__ = ["BOOKKEEPING", "KINDS", "OF_INSTRUCTIONS", "RECORDS", "Subject", "find_subject", "subject_of"]
 
-KINDS: Final = ("instrument", "party", "instruction")
+KINDS: Final = ("instrument", "party", "instruction", "contract")
+RECORDS: Final = ("instruction", "contract")
+"""The kinds of subject whose blocks the index marks."""
 _MOST_NAMED: Final = 5
+_MAX_NAME: Final = 64
+"""Characters, so that a name fits the head of a proof."""
 _MAX_CANDIDATES: Final = 2_000
 _MAX_SUGGESTED: Final = 20_000
 """References among which the nearest one is looked for."""
@@ -71,6 +77,11 @@ class Subject:
         """Whether the change that a block made to a row belongs to the trail."""
         if self.is_in(key, before.read(table, key), after.read(table, key)):
             return True
+        if self.kind == "contract":
+            if table is not Table.HOLDINGS or key not in self.holdings:
+                return False
+            was, now = (books.row(ContractRow, ContractRow.key(self.marks[0])) for books in (before, after))
+            return bool(was and now and (was.state, was.owed, was.ended_ms) != (now.state, now.owed, now.ended_ms))
         if self.kind == "instruction":
             if table is not Table.HOLDINGS or key not in self.holdings:
                 return False
@@ -89,6 +100,13 @@ def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
     if kind == "party":
         owned = [account for account in marks[1:] if holder_of(books, account) == first]
         return Subject(kind, account_text(books, first), (first, *owned))
+    if kind == "contract":
+        contract = books.row(ContractRow, ContractRow.key(first))
+        if contract is None:
+            raise Refused(Reason.UNKNOWN_CONTRACT)
+        sides = contract.terms.by, contract.terms.other
+        paid = frozenset(holding_key(each.asset, side) for each in contract.rests for side in sides)
+        return Subject(kind, contract.decoded_terms().contractID[:_MAX_NAME] or first.hex(), (first,), paid)
     key, row = principal_of(books, first)
     family = [key, *successors_of(books, key)]
     legs = [leg for each in family for leg in legs_of(books, each)]
@@ -114,6 +132,8 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
             found.append(subject_of(books, "party", read.accounts(find_party(books, text))))
     if kind in ("", "instruction"):
         found += _instructions(read, text, past)
+    if kind == "contract" or not (kind or found):
+        found += _contracts(read, text, past)
     within = {mark for each in found for mark in each.marks[1:]}  # Successors may keep their trade's reference.
     found = [each for each in dict.fromkeys(found) if each.marks[0] not in within]
     if not found:
@@ -121,14 +141,16 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
         known = [*assets, *(each.partition("@")[0] for each in assets), *(row.name for _, row in books.rows(Party))]
         rows = islice(books.rows(InstructionRow), _MAX_SUGGESTED) if kind in ("", "instruction") else ()
         references = {row.reference for key, row in rows if concerns(read, key, row)}
-        hint = meant(text, [*known, *references - {""}]) or "Give an ISIN, a party's name or an instruction's reference"
-        what = f"there is no {kind or 'instrument, party or instruction'} {text!r} at height {read.place.height}"
+        hint = meant(text, [*known, *references - {""}]) or "Give an ISIN, a party's name or a reference"
+        what = (
+            f"there is no {kind or 'instrument, party, instruction or contract'} {text!r} at height {read.place.height}"
+        )
         base = past.index.base if past and kind in ("", "instruction") else 0
         why = f"this index begins at height {base}, and knows no instruction that had retired by then" if base else ""
         raise InvalidInput(what, why=why, hint=hint, code="unknown_subject")
     if len(found) > 1:
         why = ", ".join(f"{each.kind} {plain_of(each.marks[0])[:17]}" for each in found[:_MOST_NAMED])
-        hint = "Say which with --kind, or give the first digits of the instruction's identifier"
+        hint = "Say which with --kind, or give the first digits of the identifier"
         raise InvalidInput(f"{text!r} names {len(found)} things", why=why, hint=hint, code="ambiguous_subject")
     if found[0].kind == "party" and not read.scope.may_read(found[0].marks[0]):
         raise InvalidInput(str(read.scope.refusal(f"the trail of {text}")), code="not_entitled")
@@ -149,6 +171,31 @@ def _instructions(read: Reading, text: str, past: Past | None) -> list[Subject]:
                 subject_of(read.books, "instruction", [key]) if past is None else _whole(past, key, last, height)
             )
     return [each for each in found if each.marks[0] in named and named[each.marks[0]] == height] or found
+
+
+def _contracts(read: Reading, text: str, past: Past | None) -> list[Subject]:
+    """Return the contracts that a text names and the reader may see. Those in the state go before retired ones."""
+    height = read.place.height
+    named = dict(islice(contracts_named(past.index, text, height), _MAX_CANDIDATES)) if past else {}
+    if past is None or past.index.marked_from > 0:  # Earlier contracts have no marks.
+        rows = read.books.rows(ContractRow, ContractRow.prefix())
+        named |= {key[1:33]: height for key, row in rows if is_contract_named(row, text)}
+    found = []
+    for identifier, last in named.items():
+        books, key = read.books if past is None else Books(past.index.at(last)), ContractRow.key(identifier)
+        row = books.row(ContractRow, key)
+        if row is not None and read.scope.may_read_any((row.terms.by, row.terms.other)):
+            entry_height = _agreed_height(past, identifier, last) if past else 0
+            subject = subject_of(books, "contract", [identifier])
+            found.append(replace(subject, entry_height=entry_height, last_height=last if last < height else 0))
+    return [each for each in found if not each.last_height] or found
+
+
+def _agreed_height(past: Past, identifier: bytes, last: int) -> int:
+    """Return the height at which a contract was last agreed, or 0 if the index has no mark of it."""
+    marks = reversed(past.index.marks(identifier[:8]))
+    heights = (at for _, at, number in marks if at <= last and number == IN_TABLE + Table.CONTRACTS)
+    return next((at for at in heights if not past.index.row(Table.CONTRACTS, ContractRow.key(identifier), at - 1)), 0)
 
 
 def _in_state(read: Reading, text: str) -> Iterator[bytes]:

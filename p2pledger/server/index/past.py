@@ -78,7 +78,7 @@ class Past:
         newest: Callable[[], Readable] | None = None,
     ) -> None:
         self.genesis, self.finals, self.index = genesis, finals, index
-        self._node_key = node_key
+        self.node_key = node_key
         self._spec = Chainspec.of(genesis)
         self._newest = newest or (lambda: index.at(index.height))
 
@@ -183,7 +183,7 @@ class Past:
 
     def reader(self, key: bytes = _NO_KEY, session: str = "") -> Reader:
         """What may be told to a key, in a session of this name."""
-        return Reader(self._newest(), key, session, self._node_key)
+        return Reader(self._newest(), key, session, self.node_key)
 
     def place(self, height: int) -> BlockContext:
         """Where a view stands that is asked for a height. NotKept where the index has not come so far."""

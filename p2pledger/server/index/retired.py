@@ -13,6 +13,7 @@ from typing import Final
 
 from p2pledger.ledger import marks
 from p2pledger.ledger.books import Readable
+from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.repo.rows import RepoRow
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.market.reading.access import NoView
@@ -141,3 +142,35 @@ def _candidates(index: IndexReader, text: str, height: int) -> Iterator[tuple[by
                 # Some marks are those of blocks after the retirement.
                 rows = next(filter(None, (around(mark, at) for _, at, _ in places if at <= height)), [])
                 yield from ((key, None) for key, _ in rows if key.hex().startswith(digits))
+
+
+def contracts_named(index: IndexReader, text: str, height: int) -> Iterator[tuple[bytes, int]]:
+    """Yield the contracts with this ``contractID`` or these first digits, each with its last height so far."""
+    digits = text.lower() if re.fullmatch("[0-9a-fA-F]{4,64}", text) else ""
+    places = [(number.to_bytes(3, "big"), at) for _, at, number in index.marks(marks.reference_mark(text))]
+    if digits:
+        found = index.marks(bytes.fromhex(digits[: min(16, len(digits) // 2 * 2)]))
+        places += {
+            mark: at for mark, at, number in found if number == marks.IN_TABLE + Table.CONTRACTS and at <= height
+        }.items()
+    keys = {
+        key
+        for start, at in places
+        for when in ((at, at - 1) if at <= height else ())
+        for key, _ in index.rows(Table.CONTRACTS, when, ContractRow.prefix(start))
+    }
+    for key in sorted(keys):
+        heights = (
+            range(0)
+            if index.row(Table.CONTRACTS, key, height)
+            else retirement_of(index, (Table.CONTRACTS, key), height)
+        )
+        last = heights[0] - 1 if heights else height
+        if (row := index.row(Table.CONTRACTS, key, last)) and is_contract_named(ContractRow.decode(row), text):
+            yield key[1:33], last
+
+
+def is_contract_named(row: ContractRow, text: str) -> bool:
+    if len(text) >= 4 and row.terms.id.hex().startswith(text.lower()):
+        return True
+    return bool(text) and text.encode(errors="replace") in row.terms.terms and row.decoded_terms().contractID == text

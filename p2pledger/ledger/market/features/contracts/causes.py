@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.contracts.moments import DAY
-from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.market.feature import MovementCauses
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.holdings.movement import Movement
@@ -52,7 +51,7 @@ def _cause_of(event_types: list[str]) -> BusinessCause:
 def own_reference(block: ExecutedBlock, identifier: bytes) -> str:
     """Return the term ``contractID``, which both sides signed."""
     row = block.row(ContractRow, ContractRow.key(identifier))
-    return "" if row is None else Terms.decode(row.terms.terms, row.rules_version or row.terms.rules_version).contractID
+    return "" if row is None else row.decoded_terms().contractID
 
 
 CAUSES: Final = MovementCauses(explain, (ContractRow,), own_reference)

@@ -8,6 +8,7 @@ from enum import IntEnum
 from typing import Annotated, ClassVar
 
 from p2pledger.contracts.running import Contract, State
+from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.retired import missing
 from p2pledger.ledger.market.features.contracts.terms import (
@@ -126,6 +127,9 @@ class ContractRow(PartRow):
             return recorded_progress(self.contract(books, place), State.decode(self.state))
         except FAULTS:
             return b""
+
+    def decoded_terms(self) -> Terms:
+        return Terms.decode(self.terms.terms, self.rules_version or self.terms.rules_version)
 
     def other(self, account: bytes) -> bytes:
         """The other side."""

@@ -1,0 +1,191 @@
+"""Postings name their business, and trades add up to the turnover. The expected values come from the day's script."""
+
+import shutil
+import sqlite3
+from collections import Counter
+from contextlib import closing
+from dataclasses import replace
+from decimal import Decimal
+
+import pytest
+
+from p2pledger.data.source import Selection, Source
+from p2pledger.data.tables import TABLES
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow
+from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
+from p2pledger.primitives.market.repos import RollRepo
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis
+from p2pledger.server.index import follower
+from p2pledger.server.index.past import Past
+from p2pledger.storage.final_blocks import Finals
+from p2pledger.storage.index import INDEX_FILE, Index
+from tests.data.trading_days import ALICE, BOB, HELD_DAYS, NODE_KEY, made, trading_days
+from tests.ledger.market import test_contracts, test_repos, test_servicing
+from tests.ledger.market.market_world import BOND, CASH, SHARE, account
+from tests.ledger.market.trading import TODAY, at, dvp, leg, salt
+from tests.ledger.small_market import key
+
+pytestmark = pytest.mark.slow
+DAYS = HELD_DAYS + 2
+MONEY, ISIN = asset_text(CASH), asset_text(BOND)
+
+
+@pytest.fixture(scope="module")
+def days(tmp_path_factory):
+    """The usual days, and on the first one of each other business. Finished records retire after a day."""
+    with trading_days(tmp_path_factory.mktemp("business") / "node", retention_days=1) as days:
+        offer = PlaceOffer(ALICE, salt(), BOND, 2, CASH, 30, 5, at(TODAY, 20), b"")
+        halves = [made(0, "OWN", dvp(price=77), *sides) for sides in (("alice", "bob"), ("bob", "alice"))]
+        basket = [Transfer(ALICE, BOB, BOND, 1), Transfer(ALICE, BOB, SHARE, 1), Transfer(BOB, ALICE, CASH, 9)]
+        cycle = {"cycleAnchorDateOfInterestPayment": day_text(TODAY + 2), "cycleOfInterestPayment": "P1D"}
+        terms = test_contracts.loan(
+            contractID="L-7", maturityDate=day_text(TODAY + 3), dayCountConvention="A360", **cycle
+        )
+        repo = test_repos.repo(end_day=TODAY + 2, rate=test_repos.DAILY)
+        days.block(
+            at(TODAY, 8),
+            ([Issue(CASH, account("issuer"), 10**9), Issue(SHARE, ALICE, 5)], "icbc issuer"),
+            ([offer], "alice"),
+            ([TakeOffer(offer=offer.id, by=BOB, lots=3)], "bob"),
+            ([replace(halves[0], reference="")], "alice"),
+            ([halves[1]], "bob"),
+            ([made(0, "FEE", [*dvp(price=55), leg("bob", "sse", CASH, 4)])], "sse"),
+            (basket, "alice bob"),
+            ([Transfer(ALICE, BOB, SHARE, 1)], "alice"),
+            ([test_contracts.agreed(**terms)], "alice bob"),
+            ([coupon := test_servicing.coupon()], "issuer csdc"),
+            ([test_servicing.FundAction(coupon.id, CASH, 10**8)], "issuer"),
+            ([test_repos.PublishValue(account("auditor"), ISIN, TODAY - 1, "1")], "auditor"),
+            ([replace(test_repos.TERMS, calendar="DAY"), repo], "alice bob"),
+        )
+        days.play()
+        days.block(at(TODAY + 1, 8), ([RollRepo(repo.id, TODAY + 3)], "alice bob"))
+        days.play(DAYS - 1)
+        assert days.world.books.row(InstructionRow, halves[0].id) is None
+        days.close_network()
+    return days
+
+
+def read(days, name, first=0, last=0, directory=None, **filters):
+    with closing(Past.beside(directory or days.directory)) as past:
+        table, source = TABLES[name], Source(past, Selection(first, last or days.world.height, **filters))
+        return [dict(zip((each.name for each in table.columns), row, strict=True)) for row in table.rows(source)]
+
+
+def pick(rows, names, **equal):
+    wanted = (row for row in rows if all(row[name] == value for name, value in equal.items()))
+    return [tuple(row[name] for name in names.split()) for row in wanted]
+
+
+def test_postings_lead_to_the_register_and_all_have_a_cause(days):
+    moved = Counter()
+    for row in read(days, "postings"):
+        moved[row["asset"], row["account"]] += Decimal(row["change"])
+        assert row["business_cause"]
+    assert +moved == {(row["asset"], row["account"]): Decimal(row["total"]) for row in read(days, "register")}
+
+
+def test_a_back_office_reads_its_business(days):
+    cash = [row for row in read(days, "postings", party=BOB, asset=CASH) if Decimal(row["change"])]
+    said = pick(cash, "business_cause own_reference cause_detail counterparty change")
+    second, third = day_text(TODAY + 2), day_text(TODAY + 3)
+    for expected in (
+        ("trade_purchase", None, None, "alice", "-0.90"),
+        ("trade_purchase", "0-OWN", None, "alice", "-0.77"),
+        ("trade_purchase", "0-FEE", None, "alice", "-0.55"),
+        ("fee", "0-FEE", None, "sse", "-0.04"),
+        ("trade_purchase", "0-PARTS", None, "alice", "-4.00"),
+        ("trade_purchase", "0-PARTS", None, "alice", "-6.00"),
+        ("contract_principal", "L-7", f"IED due {day_text(TODAY + 1)}", "alice", "100.00"),
+        ("contract_interest", "L-7", f"IP due {second}", "alice", "-0.01"),
+        ("contract_principal_and_interest", "L-7", f"IP, MD due {third}", "alice", "-100.01"),
+        ("repo_opening", None, None, "alice", "-90.00"),
+        ("repo_interest", None, None, "alice", "0.18"),
+        ("repo_closing", None, None, "alice", "90.09"),
+    ):
+        assert expected in said
+    coupon = f"coupon of {ISIN}, record date {day_text(TODAY)}"
+    assert pick(cash, "cause_detail counterparty", business_cause="coupon") == [(coupon, "issuer")]
+    assert pick(cash, "cause_detail counterparty change", business_cause="repo_income") == [(coupon, "alice", "-15.00")]
+    cycles = pick(cash, "cause_detail counterparty", business_cause="net_settlement")
+    assert len(set(cycles)) == DAYS - HELD_DAYS
+    assert all(detail.startswith("cycle ") and other is None for detail, other in cycles)
+    shares = pick(read(days, "postings", asset=SHARE, party=BOB), "business_cause")
+    assert shares == [("trade_purchase",), ("free_receipt",)]
+
+
+def test_each_side_has_only_its_own_reference(days):
+    assert pick(read(days, "postings", party=ALICE), "business_cause own_reference", change="0.77") == [
+        ("trade_sale", None)
+    ]
+    references = "seller_reference buyer_reference"
+    assert pick(read(days, "trades"), references, amount="0.77") == [(None, "0-OWN")]
+    for reader, expected in (("alice", (None, None)), ("bob", (None, "0-OWN"))):
+        assert pick(read(days, "trades", key=key(reader).public_key), references, amount="0.77") == [expected]
+    seen = read(days, "postings", key=key("issuer").public_key, party=BOB, asset=BOND)
+    assert seen
+    assert set(pick(seen, "own_reference cause_detail cause_id counterparty")) == {(None,) * 4}
+
+
+def test_trades_add_up_to_the_turnover(days):
+    trades = read(days, "trades")
+    # Each day: PLAIN, PARTS, BLOCK, SPLIT and a trade by transfers; from the second day on also PAIR and LATE.
+    instructed = 4 * DAYS + 2 * (DAYS - 1)
+    assert Counter(row["method"] for row in trades) == {"instruction": instructed + 2, "transfer": DAYS + 2, "offer": 1}
+    turnover = Decimal(1_000 * instructed + 333 * DAYS + 90 + 77 + 55 + 9) / 100
+    assert sum(Decimal(row["amount"] or 0) for row in trades) == turnover
+    assert sum(int(row["quantity"]) for row in trades if row["asset"] == ISIN) == 10 * instructed + 3 * DAYS + 27
+    columns = "venue seller buyer asset quantity price currency amount trade_date settlement_date status"
+    assert pick(trades, columns, buyer_reference="1-PAIR") == [
+        (None, "alice", "bob", ISIN, "10", "1.00", MONEY, "10.00", TODAY + 1, TODAY + 2, "settled")
+    ]
+    partly = {reference.partition("-")[2] for (reference,) in pick(trades, "buyer_reference", status="partly_settled")}
+    assert partly == {"PARTS", "BLOCK", "SPLIT"}
+
+
+@pytest.mark.parametrize("name", ["postings", "trades"])
+def test_a_row_does_not_depend_on_the_period_of_its_file(days, name):
+    pieces = [read(days, name, first, min(first + 6, days.world.height)) for first in range(0, days.world.height, 7)]
+    assert [row for piece in pieces for row in piece] == read(
+        days, name, last=pieces[-1][-1]["height"] if pieces[-1] else 0
+    )
+
+
+def test_a_released_index_gets_its_causes_and_an_interrupted_migration_resumes(days, tmp_path, monkeypatch):
+    node = shutil.copytree(days.directory, tmp_path / "node")
+    with closing(sqlite3.connect(node / INDEX_FOLDER / INDEX_FILE)) as file:
+        assert file.execute("SELECT count(*) FROM segments WHERE after >= 0").fetchone() == (0,)
+        file.executescript(
+            "DROP TABLE segments; DROP TABLE headers; DROP TABLE gathered; DROP INDEX entries_by_height;"
+            "ALTER TABLE entries DROP COLUMN causes; DELETE FROM rows WHERE tbl >= 64; PRAGMA user_version = 2"
+        )
+    assert read(days, "movements", directory=node) == read(days, "movements")
+    with pytest.raises(InvalidInput, match="no business causes yet"):
+        read(days, "postings", directory=node)
+    genesis, add_causes = load_genesis(node), Index.add_causes
+
+    def start():
+        with (
+            closing(Finals(node, genesis.network_id, NODE_KEY.public_key)) as finals,
+            closing(Index(node / INDEX_FOLDER, genesis.network_id)) as index,
+        ):
+            follower.Follower(load_config(node), genesis, finals, index)
+            assert not index.notes
+
+    def interrupted(*values):
+        add_causes(*values)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(follower, "_MOST_BLOCKS", 20)
+    with monkeypatch.context() as patch:
+        patch.setattr(Index, "add_causes", interrupted)
+        with pytest.raises(KeyboardInterrupt):
+            start()
+    with pytest.raises(InvalidInput, match="no business causes yet"):
+        read(days, "postings", directory=node)
+    start()
+    assert read(days, "postings", directory=node) == read(days, "postings")
