@@ -247,7 +247,8 @@ def print_csv(titles: Sequence[str], rows: Iterable[Sequence[str | Decimal]]) ->
 
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8")
-    sys.stdout.write(f"\ufeff{','.join(titles)}\r\n")
+    if titles:  # A stream continues without them.
+        sys.stdout.write(f"\ufeff{','.join(titles)}\r\n")
     for row in rows:
         sys.stdout.write(",".join(map(cell, row)) + "\r\n")
     sys.stdout.flush()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import json
 import os
 import sqlite3
 from collections import Counter
@@ -200,3 +201,13 @@ def test_statements_leave_no_sessions_open(cluster: Cluster) -> None:
 
     before = ledger.portal.call(open_files_after, 1)
     assert ledger.portal.call(open_files_after, 10) < before + 8
+
+
+def test_events_have_the_same_causes_in_json_and_csv(p2pledger: Command, cluster: Cluster) -> None:
+    command = "account", "follow", "broker-1", "--until", "now", "--directory", cluster.directory
+    events = [json.loads(line) for line in p2pledger(*command).data.splitlines()]
+    rows = list(csv.DictReader(io.StringIO(p2pledger(*command, "--csv").data.removeprefix("\ufeff"))))
+    for name in ("event", "amount", "business_cause", "own_reference", "after"):
+        assert [row[name] for row in rows] == [event.get(name, "") for event in events]
+    sales = [row["own_reference"] for row in rows if (row["business_cause"], row["asset"]) == ("trade_sale", CASH)]
+    assert sales == ["", "T-1", "T-2", ""]

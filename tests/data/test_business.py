@@ -1,11 +1,13 @@
 """Postings name their business, and trades add up to the turnover. The expected values come from the day's script."""
 
+import re
 import shutil
 import sqlite3
 from collections import Counter
 from contextlib import closing
 from dataclasses import replace
 from decimal import Decimal
+from pathlib import Path
 
 import pytest
 
@@ -14,6 +16,7 @@ from p2pledger.data.tables import TABLES
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.repos import RollRepo
 from p2pledger.primitives.names import asset_text
@@ -189,3 +192,9 @@ def test_a_released_index_gets_its_causes_and_an_interrupted_migration_resumes(d
         read(days, "postings", directory=node)
     start()
     assert read(days, "postings", directory=node) == read(days, "postings")
+
+
+def test_the_manual_lists_every_cause_once():
+    page = (Path(__file__).parents[2] / "docs/integrating/history.md").read_text("utf-8")
+    table = page.partition("| business | causes |")[2].partition("\n\n")[0]
+    assert sorted(re.findall("`(.*?)`", table)) == sorted(BusinessCause)

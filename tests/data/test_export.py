@@ -178,7 +178,7 @@ def test_libreoffice_keeps_the_names_and_computes_nothing(run: Command, tmp_path
 
 
 def test_the_example_with_duckdb_in_the_manual(run: Command) -> None:
-    run("movements", "holdings")
+    run("trades", "holdings")
     page = PAGE.read_text("utf-8")
     example, names = re.findall(r"```python\n(.*?)```", page, re.DOTALL)[0], {}
     exec(example, names)

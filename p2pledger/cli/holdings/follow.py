@@ -8,10 +8,11 @@ import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit
+from p2pledger.cli.shared.report_options import CsvOption, print_csv
 from p2pledger.cli.shared.views import ReaderOption, WhoArgument
 
 if TYPE_CHECKING:
-    from p2pledger.api.events import Event
+    from p2pledger.api.events import Event, Events
     from p2pledger.primitives.responses.history import IndexStatus
 
 __all__ = ["follow", "index"]
@@ -35,6 +36,7 @@ def follow(
     reader: ReaderOption = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
+    as_csv: CsvOption = False,
 ) -> None:
     """Print all that happened to an account, and what happens from now on: one JSON object a line.
 
@@ -62,10 +64,33 @@ def follow(
             if asset:  # Of one that does not exist nothing would ever be told.
                 await decimals_of(client, [asset_id(asset)])
             end = int(until) if until.isdecimal() else until or None
-            async for event in Ledger(client, ()).events(who, asset=asset, after=after, until=end):
+            events = Ledger(client, ()).events(who, asset=asset, after=after, until=end)
+            if as_csv:
+                await _print_csv(events)
+                return
+            async for event in events:
                 print(json.dumps(_plain(event), ensure_ascii=False), flush=True)
 
     trio.run(run)
+
+
+async def _print_csv(events: Events) -> None:
+    """Print each page as it arrives. Movements and status changes share the columns of both."""
+    from dataclasses import fields
+    from decimal import Decimal
+
+    from p2pledger.api.events import Changed, Moved
+
+    names = ["event", "time", *dict.fromkeys(each.name for kind in (Moved, Changed) for each in fields(kind))]
+
+    def row(event: Event) -> list[str | Decimal]:
+        texts = _plain(event) | {"time": f"{event.time:%Y-%m-%d %H:%M:%S}"}
+        values = ((name, getattr(event, name, None)) for name in names)
+        return [Decimal(value) if isinstance(value, int | Decimal) else texts.get(name) or "" for name, value in values]
+
+    print_csv(names, ())
+    while page := await events.page():
+        print_csv((), map(row, page))
 
 
 def _plain(event: Event) -> dict[str, Any]:
