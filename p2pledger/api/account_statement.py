@@ -1,15 +1,14 @@
-"""Statements of account: what was there at the end of a day, what came and went, and what was there at the end of
-another one.
+"""Statements of account: opening balances, movements and closing balances.
 
     async with account_statement(client, account, "2026-03-01", "2026-03-31") as statement:
         for balance in statement.balances: ...
         for line in statement.lines(): ...
 
-Balances are read from the state at both ends, lines from what happened in between, which the index keeps apart from it.
-So it says something that they add up: ``faults`` names where they do not.
+Balances come from the state at both ends, and lines from the index's separate record of movements. So reconciling them
+is a real check; ``faults`` lists the differences.
 
-Each line belongs to one bucket: what is set aside for a trade leaves the free units by one line, and comes to those
-that settle by another. However many lines there are, they lie in a temporary file, and few of them in memory.
+Each line belongs to one bucket: a reservation is a debit of the free units and a credit of the settling ones. Lines are
+kept in a temporary file, so memory does not grow with their number.
 """
 
 from __future__ import annotations
@@ -49,7 +48,7 @@ _CAUSES: Final = {
     "arrival": "arrival from another register",
     "departure": "departure to another register",
 }
-"""What people call a movement that its owner did not order in this moment."""
+"""The released wording of ``Line.what`` for movements that no operation of the owner caused."""
 _KEEPERS: Final = {
     "settling": "instruction",
     "escrowed": "escrow",
@@ -74,7 +73,7 @@ _ADD_NAME: Final = """
 INSERT INTO names VALUES (?, ?)
 ON CONFLICT DO UPDATE SET name = CASE name WHEN excluded.name THEN name ELSE '' END
 """
-"""A transaction that changes several dealings is called after none."""
+"""A transaction that changes several records is named after none."""
 _UNNAMED: Final = """
 SELECT account, dealing, min(height - (amount LIKE '-%')) FROM lines LEFT JOIN names USING (dealing)
 WHERE name IS NULL AND bucket IN ('escrowed', 'paid_in', 'pledged') AND otherwise LIKE '% ' || substr(dealing, 1, 8)
@@ -117,10 +116,11 @@ class Balance:
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """What came to a bucket, or left it (a negative ``amount``). ``balance``: what was in it then.
+    """A credit to a bucket, or a debit (negative ``amount``), and the ``balance`` after it.
 
-    ``reference``: for what it was, in words: ``instruction T-1``. ``counterparty``: whose units they were, or became;
-    empty where they stayed with the account. ``transaction``: its identifier; empty where something fell due.
+    ``business_cause`` and the fields after it are those of ``Moved``. ``what`` is a coarser cause. ``reference``
+    describes the record: ``instruction T-1``. ``counterparty`` is the movement's other account, if any. ``transaction``
+    is empty for a scheduled task.
     """
 
     account: bytes
@@ -162,7 +162,7 @@ class AccountStatement:
 
     @property
     def faults(self) -> tuple[Balance, ...]:
-        """Where the lines do not lead from one balance to the other. There should be none."""
+        """The balances that do not reconcile. There should be none."""
         return tuple([balance for balance in self.balances if not balance.adds_up])
 
     def lines(self) -> Iterator[Line]:
@@ -179,10 +179,10 @@ class AccountStatement:
 async def account_statement(
     client: Client, subject: bytes, first: str, last: str = "", *, asset: str = ""
 ) -> AsyncIterator[AccountStatement]:
-    """Of an account, or of all accounts of a party: from the beginning of day ``first`` to the end of day ``last``, or
-    to now. A day ends by the calendar of the asset's register.
+    """Open the statement of an account, or of a party's accounts, from day ``first`` to day ``last`` or to now.
 
-    InvalidInput ``bad_time``; RequestFailed ``no_index`` where no node keeps the past, ``not_entitled``.
+    Days follow the calendar of the asset's register. Raises InvalidInput ``bad_time``, or RequestFailed ``no_index`` or
+    ``not_entitled``.
     """
     begins, ends = _day(first), _day(last) if last else None
     if ends is not None and ends < begins:
@@ -227,11 +227,11 @@ def _day(text: str) -> int:
         return read_day(text)
     except ValueError as error:
         hint = "Write a day such as 2026-03-02"
-        raise InvalidInput(f"{text!r} is no day", why=str(error), hint=hint, code="bad_time") from None
+        raise InvalidInput(f"{text!r} is not a day", why=str(error), hint=hint, code="bad_time") from None
 
 
 async def _spans(past: Earlier, registers: Sequence[bytes], first: int, last: int | None) -> list[Span]:
-    """Return one span for all registers whose days end with the same blocks. ``past`` stands at the newest block."""
+    """Return one span for all registers whose days end with the same blocks. ``past`` is at the newest block."""
     found: defaultdict[tuple[Moment, Moment], list[bytes]] = defaultdict(list)
     for register in registers:
         opening = await past.moment(day_text(first - 1) if first else 0, register=register)
@@ -327,14 +327,14 @@ async def _name_encumbrances(past: Earlier, file: sqlite3.Connection) -> None:
 
 
 def _what(event: Moved) -> str:
-    """What people call a movement."""
+    """Return ``Line.what``."""
     cause = "settlement" if event.operation == "settle" else event.cause
     is_ordered = cause == "owner" and event.operation
     return event.operation.replace("_", " ") if is_ordered else _CAUSES.get(cause, cause)
 
 
 def _kept_for(event: Moved, called: Mapping[bytes, str]) -> str:
-    """For what units are or were set aside, where nothing says it better."""
+    """Describe the record that encumbers the units, for lines that no status event names."""
     if not event.reference:
         return ""
     buckets, reference = {event.source_bucket, event.target_bucket}, bytes.fromhex(event.reference)
@@ -350,7 +350,7 @@ def _kept_for(event: Moved, called: Mapping[bytes, str]) -> str:
 async def _held(
     past: Earlier, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[Moment, Sequence[bytes]]]
 ) -> defaultdict[_Place, Decimal]:
-    """What the state says: of the assets of some registers at one height, of others at another."""
+    """Return the balances in the state, each register at its own height."""
     held: defaultdict[_Place, Decimal] = defaultdict(Decimal)
     for moment, those in ends:
         past.of = moment

@@ -1,11 +1,11 @@
-"""What happened to an account, event by event, from any height on, and on as it happens.
+"""The events of an account, from any height on and then live.
 
     async for event in ledger.events("broker-1"):
         print(event.height, event)
 
-Each event comes once, in order, whatever caused it: trades, instructions that settle by themselves, orders of
-authority, expiries. The events come from the index of a node (``--index``), so nothing is lost while the program, the
-node or the network is down: whoever keeps the ``cursor`` of the last event that he has dealt with goes on behind it.
+Each event arrives once and in order, whether a transaction, a scheduled task or a regulatory order caused it. Events
+come from a node's index (``--index``), so none is lost while the program, the node or the network is down. To resume,
+pass the ``cursor`` of the last event that was processed.
 
 Only a node that is current can say that nothing has happened. A stream leaves a node that is not. While no node with an
 index is current, it waits, sets ``Events.stale`` and logs a warning to the logger ``p2pledger``.
@@ -55,14 +55,13 @@ from p2pledger.primitives.schema.forms import operation_name, reader_of
 __all__ = ["Changed", "Event", "Events", "Moved", "events_of", "position_of"]
 
 _WAIT_MS: Final = 3_000
-"""For which a node keeps a question for events that are yet to come."""
+"""How long the index holds a query for future events."""
 _LOOK_MS: Final = 100
-"""The same where the row of events has an end, which no event tells."""
+"""The same for a stream with an end, since no event announces it."""
 _PAUSE_S: Final = 0.1
 """Before a node that was lost is looked for again."""
 _RETURNS_S: Final = 30.0
-"""For which a node that is away is waited for at the beginning: it may be the one with the index. A cursor comes from
-an index, so with one there is no end to it."""
+"""How long a new stream waits for an unreachable node, which may have the index. With a cursor it waits for ever."""
 _BUCKETS: Final = tuple([bucket.name.lower() for bucket in Bucket])
 _WHOLE_BLOCK: Final = 2**32
 """More than an account has entries in any block."""
@@ -70,11 +69,11 @@ _WHOLE_BLOCK: Final = 2**32
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """What all events say. They compare by what happened, whenever they were read.
+    """The fields of all events. Equality ignores when they were read.
 
-    ``time_ms``: of the block, in ms since 1970. ``transaction``: the identifier of the transaction that caused it, 32
-    bytes; None where the ledger did by itself what fell due. ``behind``: blocks that were final above this one when it
-    was read; 0 or 1 for a reader that keeps up.
+    ``time_ms``: the block's time, in ms since 1970. ``transaction``: the 32-byte identifier of the transaction that
+    caused it; None for a scheduled task. ``behind``: the final blocks above this one when it was read; 0 or 1 for a
+    reader that keeps up.
     """
 
     height: int
@@ -91,23 +90,22 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Moved(Event):
-    """Units of the account moved: to or from another one, or from one bucket to another.
+    """A movement of the account's units, between accounts or between buckets.
 
-    ``amount``, always positive, is in units of the asset, not in smallest ones. ``source`` and ``target`` are accounts
-    by name, or in hexadecimal; empty where units came into being or ceased to be. The buckets are ``free``, ``locked``,
-    ``settling``, ``escrowed``, ``pending``, ``paid_in``, ``pledged`` or ``committed``
-    (docs/market/regulatory-orders.md). ``change`` is what the account
-    has more of the asset than before, in all buckets; ``free`` the same of its free units.
+    ``amount`` is positive, in units of the asset. ``source`` and ``target`` are account names or hexadecimal; empty if
+    units were created or destroyed. The buckets are ``free``, ``locked``, ``settling``, ``escrowed``, ``pending``,
+    ``paid_in``, ``pledged`` or ``committed`` (docs/market/regulatory-orders.md). ``change`` is the change of the
+    account's total holding, and ``free`` that of its free units.
 
-    ``cause``: ``owner``, ``settlement``, ``return``, ``order`` (of authority), ``creation``, ``destruction``,
+    ``cause``: ``owner``, ``settlement``, ``return``, ``order`` (regulatory), ``creation``, ``destruction``,
     ``redemption`` (of a bond), ``arrival`` or ``departure``. ``reference``: the instruction, offer, escrow, payment,
-    contract or controller for which the units were or are set aside, in hexadecimal. ``operation``: the name of the one
-    that moved them; empty for a scheduled task.
+    contract or controller that encumbers the units, in hexadecimal. ``operation``: the name of the operation that moved
+    them; empty for a scheduled task.
 
-    ``business_cause`` is a word of ``BusinessCause``, and ``own_reference`` the reference that this account's side
-    gave. ``cause_detail`` names the instrument and record date, the cycle or the like. ``cause_id`` identifies the
-    instruction, contract or other record, in hexadecimal. ``business_counterparty`` is the other side of that business.
-    Each is empty if unknown (docs/integrating/history.md).
+    ``business_cause`` is a word such as ``trade_sale`` or ``coupon``, and ``own_reference`` the reference that this
+    account's side gave. ``cause_detail`` names the instrument and record date, the cycle or the like. ``cause_id``
+    identifies the instruction, contract or other record, in hexadecimal. ``business_counterparty`` is the other side of
+    that business. Each is empty if unknown (docs/integrating/history.md).
     """
 
     asset: str
@@ -130,11 +128,10 @@ class Moved(Event):
 
 @dataclass(frozen=True, slots=True)
 class Changed(Event):
-    """An instruction, offer, payment, order or escrow that concerns the account went from one status to another.
+    """A status change of an instruction, offer, payment, order or escrow that concerns the account.
 
-    ``what`` is one of these words; ``before`` is empty where it is new, ``after`` where it is gone. An event may have
-    the same status twice: then something else about it changed. ``identifier`` has 32 bytes; ``reference`` is what an
-    instruction is called by those who made it.
+    ``what`` is one of these five words. ``before`` is empty for a new record, ``after`` for a deleted one. They are
+    equal if another field changed. ``identifier`` has 32 bytes; ``reference`` is the instruction's reference.
     """
 
     what: str
@@ -145,23 +142,22 @@ class Changed(Event):
 
 
 def position_of(after: str | int) -> Position:
-    """The place that a cursor names; a height stands for the end of its block. InvalidInput ``bad_cursor``."""
+    """Return the position of a cursor; a height means the end of its block. Raises InvalidInput ``bad_cursor``."""
     text = str(after).strip()
     if re.fullmatch(r"[0-9]{1,18}", text):
         return Position(int(text), b"", _WHOLE_BLOCK)
     found = re.fullmatch(r"([0-9]{1,18})-([0-9a-f]{16})-([0-9]{1,18})", text)
     if found is None:
         hint = "Give the cursor of an event, or a height"
-        raise InvalidInput(f"{text!r} is no cursor", hint=hint, code="bad_cursor")
+        raise InvalidInput(f"{text!r} is not a cursor", hint=hint, code="bad_cursor")
     return Position(int(found[1]), bytes.fromhex(found[2]), int(found[3]))
 
 
 class Events:
-    """A row of events, endless unless it is told where to end; ``Ledger.events`` makes it.
+    """A stream of events from ``Ledger.events``, endless unless ``until`` is given.
 
-    While the node with the index is away, it waits for it, or goes on at another. RequestFailed ``no_index`` if there
-    is none to begin with; ``not_entitled`` for those who may not read the account; ``foreign_cursor`` where a cursor
-    comes from another network.
+    If the node with the index is unreachable, it waits or continues at another. Raises RequestFailed ``no_index`` if no
+    node has one, ``not_entitled`` if the account may not be read, or ``foreign_cursor`` for another network's cursor.
     """
 
     def __init__(
@@ -173,10 +169,10 @@ class Events:
         after: str | int = "",
         until: str | int | None = None,
     ) -> None:
-        """``names`` tells what accounts and assets are called, asked anew where it is told so."""
+        """``names`` returns the names of accounts and assets, and fetches them again if its argument is true."""
         self._client = client
         if isinstance(until, str) and until != "now":
-            raise InvalidInput(f"{until!r} is no height", hint="Give a number, or 'now'", code="bad_height")
+            raise InvalidInput(f"{until!r} is not a height", hint="Give a number, or 'now'", code="bad_height")
         self._until = until
         self._names_of = names
         self._account, self._asset = account, asset
@@ -188,7 +184,7 @@ class Events:
         self._called: dict[bytes, str] = {b"": ""}
         """Accounts by name; in hexadecimal those that had none when they first came."""
         self._assets: dict[bytes, tuple[str, int]] = {}
-        """Of each asset its text and its decimals."""
+        """The name and decimals of each asset."""
         self._read: list[Event] = []
         self.stale: Staleness | None = None
         """Set while the stream has no current node, so that its silence means nothing."""
@@ -309,9 +305,9 @@ def events_of(
     called: Callable[[bytes], str],
     asset_of: Callable[[bytes], tuple[str, int]],
 ) -> list[Event]:
-    """What the entries of one block say of an account. ``newest``: the height up to which somebody has read.
+    """Return an account's events in one block. ``newest`` is the height of the index.
 
-    ``called`` tells the name of an account, ``asset_of`` the text of an asset and its decimals.
+    ``called`` returns the name of an account, and ``asset_of`` the name and decimals of an asset.
     """
     ids = dict(block.ids)
     named = f"{block.height}-{block.block[:8].hex()}"

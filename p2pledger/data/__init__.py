@@ -5,6 +5,7 @@ columns.py      every column: its name, type and meaning
 source.py       which part of the ledger is read, and for whom
 tables.py       the tables, and how their rows follow from the index
 movements.py    the movements of a block in one list
+business.py     the tables postings and trades
 formats.py      Parquet, CSV and JSON Lines; arrow.py has what needs pyarrow
 export.py       tables as files of 1,000 blocks
 follow.py       a data set that is kept current: rounds.py cuts its files, data_set.py commits them to destination.py

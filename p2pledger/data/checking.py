@@ -51,7 +51,8 @@ def _records(parts: Iterable[Part]) -> Iterator[tuple[str, bytes]]:
 
 @contextmanager
 def stored(parts: Iterable[Part], scratch: Path, genesis_hash: Trusted) -> Iterator[tuple[Genesis, Store]]:
-    """The blocks as a node's store in ``scratch``. PeerFault unless they are a chain; nothing else is judged yet."""
+    """Write the blocks to a store in ``scratch``. Raises PeerFault unless they form a chain; nothing else is
+    checked."""
     records = _records(parts)
     kind, data = next(records, ("", b""))
     if kind != "genesis":
@@ -59,7 +60,7 @@ def stored(parts: Iterable[Part], scratch: Path, genesis_hash: Trusted) -> Itera
     try:
         genesis = Genesis.decode(data)
     except P2PLedgerError as error:
-        raise PeerFault("the genesis of the export makes no sense", why=str(error), code="bad_genesis") from None
+        raise PeerFault("the genesis of the export is invalid", why=str(error), code="bad_genesis") from None
     genesis = require_trusted(genesis, genesis_hash, "export")
     with Store.open(scratch, network_id=genesis.network_id, node_key=_NO_KEY, name="export", fresh=True) as store:
         _fill(store, genesis, records)
@@ -111,7 +112,7 @@ def indexed(genesis: Genesis, scratch: Path) -> Iterator[Past]:
 
 
 def check_part(past: Past, proved_height: int, table: DataTable, part: Part) -> str:
-    """What the file is proved to hold. PeerFault where it has a row more or less than the ledger gives, or another."""
+    """Return a description of the file's proved content. Raises PeerFault for a missing, extra or different row."""
     manifest = Manifest.read(part.folder)
     if manifest.schema_version != SCHEMA_VERSION:
         raise PeerFault(f"it has schema version {manifest.schema_version}", code="unknown_version")

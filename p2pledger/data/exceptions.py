@@ -1,8 +1,7 @@
-"""The exceptions list: what the audit rules found, and who acknowledged it.
+"""The exceptions list: the findings of the audit rules, and their acknowledgements.
 
-An acknowledgement does not follow from the blocks, so this is a file of its own, apart from the index. Nothing in it is
-ever deleted. An exception is *open*, *acknowledged*, or *cleared* once its rule finds it no more. One that comes back
-after it was cleared is open again.
+Acknowledgements cannot be derived from the blocks, so this file is separate from the index. Nothing is deleted. An
+exception is *open*, *acknowledged*, or *cleared* once its rule no longer finds it. If it recurs, it reopens.
 """
 
 from __future__ import annotations
@@ -88,7 +87,7 @@ class ExceptionsList:
                 self._file.execute(f"PRAGMA application_id = {_APPLICATION_ID}")
                 self._file.execute(f"PRAGMA user_version = {_FORMAT}")
             if (self._one("PRAGMA application_id"), self._one("PRAGMA user_version")) != (_APPLICATION_ID, _FORMAT):
-                what = f"this is no exceptions list of format {_FORMAT}"
+                what = f"this is not an exceptions list of format {_FORMAT}"
             elif network_id not in (None, self._one("SELECT id FROM network")):
                 what = "this exceptions list belongs to another network"
             else:
@@ -116,7 +115,7 @@ class ExceptionsList:
             return [rule for (rule,) in self._file.execute("SELECT DISTINCT rule FROM checks ORDER BY rule")]
 
     def findings(self, rule: str = "", *, only_open: bool = True) -> Iterator[Finding]:
-        """By rule, the oldest first."""
+        """Return the exceptions by rule, oldest first."""
         listed = """SELECT id, rule, status, row, first_height, last_height FROM exceptions
             WHERE ? IN ('', rule) AND (status = 'open' OR NOT ?) ORDER BY rule, rowid"""
         said = "SELECT who, note, time FROM acknowledgements WHERE id = ? ORDER BY rowid"
@@ -162,5 +161,5 @@ class ExceptionsList:
         try:
             yield
         except sqlite3.Error as error:
-            what, hint = "the exceptions list cannot be used", "Look at the disk, or name another file with --list"
+            what, hint = "the exceptions list cannot be used", "Check the disk, or name another file with --list"
             raise StorageFailed(what, where=str(self._path), why=str(error), hint=hint) from error

@@ -60,7 +60,7 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """What all files of a folder have in common, and the newest block that any of them is about."""
+    """The settings shared by all files of a folder, and the newest block that they cover."""
 
     network_id: str
     schema_version: int
@@ -117,7 +117,7 @@ def notes_of(past: Past, table: DataTable) -> dict[str, str]:
 
 
 def _plan(source: Source, table: DataTable, out: Path, form: str) -> list[Part]:
-    """The files that hold the selection. Each also keeps what an earlier file of its 1,000 blocks had."""
+    """Return the files that hold the selection. Each also covers the heights of the file that it replaces."""
     selection, folder = source.selection, out / table.name
     if not table.is_history:
         path = folder / f"{file_name(table, selection.last, selection.last, selection.asset)}.{form}"
@@ -138,9 +138,9 @@ def _by_number(parts: Iterable[Part]) -> dict[int, list[Part]]:
 
 
 def export(source: Source, table: DataTable, out: Path, form: str) -> Iterator[tuple[Part, int | None]]:
-    """Writes what is missing. Yields each file when it is done, with its rows; with None where it was there.
+    """Write the missing files. Yield each with its number of rows, or with None if it existed.
 
-    InvalidInput ``other_export`` where the folder holds another network, chain, schema or filter.
+    Raises InvalidInput ``other_export`` if the folder holds another network, chain, schema or filter.
     """
     if form == "parquet":
         require_packages("Parquet", "pyarrow")
@@ -228,7 +228,7 @@ def _locked(folder: Path) -> Iterator[None]:
 
 
 def _claim(source: Source, table: DataTable, out: Path) -> None:
-    """Files that exist are skipped, so they must be what this export would write."""
+    """Existing files are skipped, so they must match this export."""
     selection, folder = source.selection, out / table.name
     wanted = Manifest(
         source.past.genesis.network_id.hex(),

@@ -24,13 +24,13 @@ _TEXTS: Final[Mapping[Kind, Callable[[int], str]]] = {Kind.TIME: lru_cache(1_024
 _NO_TEXT: Final = re.compile(
     r"[\t\r]|\s*(?:['=+\-@＝＋－＠]|[\d.][\d.,:/%\- ]*(?:e[+-]?\d+)?\Z|(?:true|false)\Z)", re.I
 )
-"""What a spreadsheet computes, or turns into a number or a date; and the apostrophe, so that the mark can be undone."""
+"""Text that a spreadsheet would compute or convert. The apostrophe is included so that escaping is reversible."""
 _MOST_LINE: Final = 64 * 2**20
 """Characters in a line that is read."""
 
 
 def write(file: IO[bytes], form: str, table: DataTable, rows: Iterable[Row], notes: Mapping[str, str]) -> int:
-    """How many rows it wrote. Only Parquet has a place for ``notes``."""
+    """Write the rows and return their number. Only Parquet stores ``notes``."""
     count = 0
 
     def counted() -> Iterator[Row]:
@@ -76,7 +76,7 @@ def csv_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Itera
 
 
 def text_cell(value: Any) -> str:
-    """Always quoted: some spreadsheets also split at semicolons and tabs, and a formula could stand behind one."""
+    """Quote every text: some spreadsheets also split at semicolons and tabs, and a formula could follow one."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     return ("\"'" if _NO_TEXT.match(text) else '"') + text.replace('"', '""') + '"'
 
@@ -97,7 +97,7 @@ def read(path: Path, table: DataTable) -> Iterator[Sequence[Any]]:
 
 
 def as_read(form: str, table: DataTable, rows: Iterable[Row]) -> Iterator[Sequence[Any]]:
-    """What ``read`` gives for a file of these rows."""
+    """Return the rows as ``read`` would return them from a file."""
     columns = table.columns
     if form == "parquet":
         require_packages("Parquet", "pyarrow")

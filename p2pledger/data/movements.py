@@ -14,7 +14,7 @@ __all__ = ["Moved", "merged"]
 
 
 class Moved(NamedTuple):
-    """A ``MovementEntry`` as it is stored: behind the number of its transaction, from 1 on, and its kind."""
+    """A stored ``MovementEntry``, after the number of its transaction (from 1) and its kind."""
 
     number: int
     kind: int
@@ -31,9 +31,9 @@ class Moved(NamedTuple):
 
 
 def merged(entries: Iterable[tuple[bytes, Sequence[Value]]]) -> list[Moved]:
-    """Each movement once, by transaction. Every account keeps its own order, so no running balance is ever negative.
+    """Return each movement once, by transaction. Each account keeps its order, so no running balance is negative.
 
-    A movement stands in the lists of both sides. It is taken when it has come to the front of both.
+    A movement is in the lists of both accounts. It is taken when it reaches the front of both.
     """
     kind = ENTRY_KINDS.index(MovementEntry)
     queues = {account: deque([Moved(*each) for each in found if each[1] == kind]) for account, found in entries}

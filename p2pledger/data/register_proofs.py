@@ -108,7 +108,7 @@ class _Proved:
 
 
 def check_proofs(part: Part, genesis_hash: Trusted) -> tuple[bytes, str]:
-    """The hash of the genesis, and what the file is proved to hold. PeerFault where a row is not proved."""
+    """Return the genesis hash and a description of the proved content. Raises PeerFault for an unproved row."""
     with proofs_path(part).open("rb") as file:
         records = _records(file)
         head = Fields(next(records, None), what="proofs of a register", count=3, version=1)
@@ -126,7 +126,7 @@ def _records(file: IO[bytes]) -> Iterator[Value]:
     while length := file.read(4):
         size = int.from_bytes(length, "big")
         if size > MAX_FINALITY_BYTES:
-            raise PeerFault("this is no file of proofs", code="too_large")
+            raise PeerFault("this is not a file of proofs", code="too_large")
         yield decode(file.read(size), limit_bytes=MAX_FINALITY_BYTES, what="proofs of a register")
 
 
@@ -138,7 +138,7 @@ def _rows(records: Iterator[Value], header: Header, root: bytes, missing: dict[b
         shown = [proofs.verify(root, proof) for proof in listed]
         table, key, data = shown[0] if shown else (0, b"", None)
         if table != Table.HOLDINGS or data is None or key <= before:
-            raise PeerFault("a holding has no proof, or stands there twice", code="bad_proof")
+            raise PeerFault("a holding has no proof, or appears twice", code="bad_proof")
         proved = _Proved({each[:2]: each[2] for each in shown})
         books, asset, account, held = Books(proved), key[:16], key[16:], Holding.decode(data)
         if asset not in missing and (row := books.asset(asset)):

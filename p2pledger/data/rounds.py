@@ -58,7 +58,7 @@ class Rounds:
         file_bytes: int,
         check: Callable[[], None],
     ) -> None:
-        """Refuse what cannot be exported, before anything is written."""
+        """Refuse an impossible export before anything is written."""
         self._past, self._data_set, self._tables, self._filters = past, data_set, tables, filters
         self._first, self._file_bytes, self._check = first, file_bytes, check
         self._is_recovered = False
@@ -117,7 +117,7 @@ class Rounds:
             raise self._data_set.other_export(f"its block of height {height} is not in this index")
 
     def _recover(self) -> Iterator[Written]:
-        """Learn from the store what is there, and finish the files that may still appear."""
+        """Read the progress from the store, and finish the files whose commit may still happen."""
         data_set = self._data_set
         data_set.require_claim()
         staged = data_set.staged()
@@ -189,7 +189,7 @@ class Rounds:
             yield Written(table.name, self._path(table, first, last), first, last, count)
 
     def _require_intact(self, height: int) -> None:
-        """An index that was pruned or made anew while it was read may have left rows out."""
+        """An index that was pruned or rebuilt during the read may have omitted rows."""
         self._require_chain()
         if max(height, 0) < (base := self._past.index.base):
             raise Pruned(f"the past up to height {base}", base + 1)

@@ -74,12 +74,12 @@ def _rule(name: str, fields: Any, path: Path) -> Rule:
         return InvalidInput(f"{name!r} is not a rule", where=str(path), why=why, hint=hint, code="bad_rule")
 
     if not isinstance(fields, dict):
-        raise wrong("it is no table of its own")
+        raise wrong("it is not a TOML table")
     if not re.fullmatch(r"\w[\w-]{0,63}", name):
         raise wrong("a name has up to 64 letters, digits and hyphens")
     for field in fields:
         if field not in _FIELDS:
-            raise wrong(f"{field!r} is no field of a rule", suggestion(field, _FIELDS))
+            raise wrong(f"{field!r} is not a field of a rule", suggestion(field, _FIELDS))
     sql, description, key = fields.get("sql"), fields.get("description", ""), fields.get("key", [])
     if not isinstance(sql, str) or not isinstance(description, str):
         raise wrong("sql must be given, and sql and description are texts")

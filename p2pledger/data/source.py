@@ -1,6 +1,6 @@
-"""Which part of the ledger is read, and for whom.
+"""The selected part of the ledger, and its reader.
 
-A row says what was so at its own height, names included. So a file that was written once never goes stale.
+Each row, including its names, reflects the state at its own height. So a written file never goes stale.
 """
 
 from __future__ import annotations
@@ -39,9 +39,8 @@ def pages(items: Iterable[_T], size: int = _PAGE) -> Iterator[list[_T]]:
 class Selection:
     """The blocks from ``first`` to ``last``, and the state after ``last``.
 
-    ``asset`` and ``party`` leave out what is not about them; ``party`` may also be a single account. ``key`` and
-    ``reader`` are the public key and the name of the member who reads; without them it is the operator of the node,
-    who may read everything.
+    ``asset`` and ``party`` filter the rows; ``party`` may be a single account. ``key`` and ``reader`` are the public
+    key and name of the reading member. Without them the node's operator reads everything.
     """
 
     first: int
@@ -59,17 +58,17 @@ class Source:
         if past.index.block_at(selection.last) is None:
             if selection.last < (base := past.index.base):
                 raise Pruned(f"the past up to height {base}", base + 1)
-            what, hint = f"the index has no height {selection.last}", "It is being made anew: ask again later"
+            what, hint = f"the index has no height {selection.last}", "It is being rebuilt; try again later"
             raise InvalidInput(what, hint=hint, code="index_behind")
         self.past, self.index, self.selection = past, past.index, selection
         self.state = past.index.at(selection.last)
         self.books = Books(self.state)
         scope = past.reader(selection.key, selection.reader) if selection.key else None
         self.scope = None if scope is None or scope.reads_all else scope
-        """What the reader may read; None where that is everything."""
+        """The reader's rights; None if they are unlimited."""
         self.is_whole = not (selection.asset or selection.party or self.scope)
         self.accounts = {selection.party, *accounts_of(self.books, selection.party)} if selection.party else set()
-        """Those of the selected party, after the last block."""
+        """The accounts of the selected party after the last block."""
         self._owners = Owners(self, self.accounts)
         self.time_at = lru_cache(_REMEMBERED)(past.index.time_at)
         self.asset = lru_cache(_REMEMBERED)(self._asset)
@@ -87,7 +86,7 @@ class Source:
         return asset_text(asset), 0 if data is None else Asset.decode(data).decimals
 
     def selects(self, height: int, assets: Iterable[bytes], accounts: Iterable[bytes]) -> bool:
-        """Whether the filters keep a row about these."""
+        """Return whether the filters keep a row about these assets and accounts."""
         wanted, listed = self.selection, tuple(assets)
         if wanted.asset and wanted.asset not in listed:
             return False
@@ -101,11 +100,11 @@ class Source:
         return any(self.scope.may_read(account, asset or None) for asset in (b"", *assets))
 
     def is_of_party(self, height: int, account: bytes) -> bool:
-        """Whether the account belonged to the selected party then; always, where none is selected."""
+        """Return whether the account belonged to the selected party at a height. True if no party is selected."""
         return self.selection.party in (b"", account, self._owners.party(account, height))
 
     def shows(self, height: int, asset: bytes, *accounts: bytes) -> bool:
-        """Whether the filters keep a row about these, and the reader may have it."""
+        """Return whether the filters keep a row about this asset and these accounts, and the reader may see it."""
         if self.is_whole:
             return True
         may_read = self.scope is None or self.scope.may_read_any(filter(None, accounts), asset or None)
@@ -125,7 +124,7 @@ class Owners:
         self._parties = source.index.versions(Table.PARTIES, wanted)
 
     def party(self, account: bytes, height: int) -> bytes:
-        """As ``holder_of``, after the block of a height."""
+        """Return ``holder_of`` in the state after a block."""
         return _at(self._owners.get(account, ()), height) or account
 
     def name(self, account: bytes, height: int, asset: bytes | None = None) -> str | None:

@@ -31,7 +31,7 @@ __all__ = ["MOST_DISK_BYTES", "RESULT_FILE", "Limits", "Result", "Session", "too
 
 RESULT_FILE: Final = "result.jsonl"
 MOST_DISK_BYTES: Final = 4 * 2**30
-"""For the result of a query, and as much again for what DuckDB sorts on disk."""
+"""The disk limit for a query's result. DuckDB may use as much again for sorting."""
 _LOOK_EVERY_S: Final = 0.02
 _START_S: Final = 120.0
 _LESS: Final = "Read less with --from, --to, --asset or --party"
@@ -39,7 +39,7 @@ _LESS: Final = "Read less with --from, --to, --asset or --party"
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Of one query, with the reading of its tables."""
+    """The limits of one query, including the reading of its tables."""
 
     seconds: float = 30.0
     memory_mib: int = 1_024
@@ -47,7 +47,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """It lies on disk, and can be read until the next query of its session."""
+    """A result on disk. It is readable until the session's next query."""
 
     columns: tuple[Column, ...]
     count: int
@@ -66,9 +66,9 @@ def too_much_memory(limits: Limits) -> InvalidInput:
 
 
 class Session:
-    """Queries, one after the other. A table is read only once while they are about the same selection.
+    """Runs queries in sequence. Queries on the same selection read each table only once.
 
-    The worker starts at once, and loads while the caller finds out what to select.
+    The worker starts immediately, and loads while the caller determines the selection.
     """
 
     def __init__(self, limits: Limits) -> None:
@@ -83,9 +83,9 @@ class Session:
         self._scratch.cleanup()
 
     def query(self, directory: Path, selection: Selection, sql: str) -> Result:
-        """About the index of the node in ``directory``.
+        """Query the index of the node in ``directory``.
 
-        InvalidInput whose code begins with ``sql_`` for what is refused; the session can go on afterwards.
+        A refusal raises InvalidInput with a code that begins with ``sql_``. The session remains usable.
         """
         sql.encode()  # Half a letter is told as such, and not as a fault of the worker.
         scratch = Path(self._scratch.name)

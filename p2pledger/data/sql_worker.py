@@ -52,7 +52,7 @@ class _Stream:
         self._file = path.open("w+b")
         path.unlink()
         self._kept: list[tuple[int, int, int]] = []
-        """Of each batch: where it lies, its bytes there, and its bytes uncompressed."""
+        """The offset, stored size and uncompressed size of each batch."""
         self.failure: Exception | None = None
         """Why it broke off. DuckDB would hand on only the text."""
 
@@ -137,7 +137,7 @@ class _Engine:
             raise InvalidInput(f"these are {len(kinds)} queries, not one", hint=_READ_ONLY, code="sql_invalid")
 
     def _refusal(self, sql: str, message: str) -> InvalidInput:
-        """By the text: an error that comes while rows are streamed has lost its class."""
+        """Classify by message, because an error raised while streaming rows has lost its class."""
         why = message.strip()[:2_000]
         if message.startswith("Out of Memory Error"):
             return too_much_memory(self._limits)

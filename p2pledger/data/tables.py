@@ -1,7 +1,7 @@
-"""The tables, and how their rows follow from the index. Files and SQL both get them from here.
+"""The tables that files and SQL share, and their derivation from the index.
 
-A *history table* has rows for the selected blocks, in the order of their heights. A *state table* says what was so
-after the last of them. Rows come page by page: no table is ever in memory.
+A *history table* has rows for the selected blocks, ordered by height. A *state table* shows the state after the last of
+them. Rows are read in pages, so no table is ever in memory.
 """
 
 from __future__ import annotations
@@ -196,7 +196,7 @@ def _total(holding: bytes | None) -> int:
 
 
 def _held(source: Source, owners: Owners, height: int, key: bytes, holding: bytes | None) -> Row:
-    """It runs a million times for a register, so it makes no ``Holding`` and no text twice."""
+    """Return a holding's columns. This runs for each row of a register, so it avoids creating a ``Holding``."""
     asset, account = key[:16], key[16:]
     name, decimals = source.asset(asset)
     _, free, locked = decode_own(holding or _NOTHING, what="a holding")
@@ -422,16 +422,16 @@ _ALL: Final = (
     DataTable(
         "ledger", "a signed record of the chain; all other tables follow from these", "record data", _ledger, page=32
     ),
-    DataTable("register", "what an account holds of an asset", _HOLDING, _register, is_history=False),
+    DataTable("register", "an account's holding of an asset", _HOLDING, _register, is_history=False),
     DataTable(
         "encumbrances",
-        "a part of a holding that is set aside",
+        "an encumbered part of a holding",
         "asset account party bucket held_for amount",
         _encumbrances,
         is_history=False,
     ),
     DataTable(
-        "latest_instructions", "an instruction as it stands", _INSTRUCTION, _latest_instructions, is_history=False
+        "latest_instructions", "an instruction's current row", _INSTRUCTION, _latest_instructions, is_history=False
     ),
     DataTable(
         "assets",
@@ -443,7 +443,7 @@ _ALL: Final = (
     DataTable("parties", "a party", "account party roles lei country", _parties, is_history=False),
     DataTable(
         "orders",
-        "an order of authority; the account is under it",
+        "a regulatory order; the account is its subject",
         "order_id power order_status authority approver account party asset entered_time ended_time",
         _orders,
         is_history=False,

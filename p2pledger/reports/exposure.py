@@ -1,4 +1,4 @@
-"""What parties owe each other, asset by asset. The ledger has no market prices, so nothing is valued."""
+"""The debts between parties, by asset. The ledger has no market prices, so nothing is valued."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ _DEBTS: Final = ("trades", "payments", "loans", "overdue")
 
 @dataclass(frozen=True, slots=True)
 class Exposure:
-    """What a creditor is owed by a debtor in one asset.
+    """A debtor's debts to a creditor in one asset.
 
-    ``gross`` is the sum of matched unsettled ``trades``, waiting ``payments``, the principal of ``loans`` and
-    repos, and ``overdue`` payments and penalties. ``net`` takes off what is owed the other way. ``secured`` is what
-    the debtor has reserved or pledged for the creditor in this asset.
+    ``gross`` is the sum of matched unsettled ``trades``, queued ``payments``, the principal of ``loans`` and repos, and
+    ``overdue`` payments and penalties. ``net`` deducts the opposite debts. ``secured`` is the debtor's reservations and
+    pledges for the creditor in this asset.
     """
 
     creditor: str
@@ -42,7 +42,8 @@ class Exposure:
 
 
 def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple[Exposure, ...]:
-    """By asset, the greatest first. ``party``: on either side. ``asset``: 16 bytes, or the 12 of an ISIN."""
+    """Return the exposures by asset, largest first. ``party`` may be on either side. ``asset``: 16 bytes, or an
+    ISIN."""
     if party:
         read, holder = copy(read), holder_of(read.known, party)
         read.subjects = frozenset((holder, *accounts_of(read.known, holder)))

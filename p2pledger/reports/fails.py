@@ -66,7 +66,7 @@ class FailGroup:
 
 
 def fails(past: Past, read: Reading, after: int | None = None) -> tuple[Fail, ...]:
-    """What is failing, oldest first. With ``after``: also the fails that ended above that height."""
+    """Return the current fails, oldest first. With ``after``, include those that ended above that height."""
     found: list[Fail] = []
     instructions = Instructions(past, read)
     failing = (each for each in instructions.open() if is_failing(each.row))

@@ -1,7 +1,7 @@
-"""What a day of trades costs in one way of settling: funding, liquidity, credit, margin and time.
+"""The cost of a day's trades under one settlement model: funding, liquidity, credit, margin and time.
 
-A *batch* is what moves at once: one trade where settlement is gross, a whole cycle where it is net. The figures follow
-from which batch each trade was in, and when. Only margin is a model. Definitions: docs/market/gross-and-net.md.
+A *batch* settles at once: one trade in gross settlement, a whole cycle in net settlement. The figures follow from each
+trade's batch and its time. Only margin is modelled. Definitions: docs/market/gross-and-net.md.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class Figures:
 
 
 def nets_of(trades: Iterable[Trade]) -> dict[Position, int]:
-    """What each position gets; negative where it gives."""
+    """Return the net change of each position; negative for a delivery."""
     nets: dict[Position, int] = defaultdict(int)
     for _, seller, buyer, security, quantity, money, cash in trades:
         nets[security, seller] -= quantity

@@ -1,4 +1,4 @@
-"""How reports name parties and amounts, and how they find what a user names."""
+"""Formats parties and amounts for reports, and resolves the names that users type."""
 
 from __future__ import annotations
 
@@ -51,9 +51,9 @@ def find_party(books: Books, text: str) -> bytes:
 
 
 def find_assets(books: Books, text: str) -> bytes:
-    """What the named assets begin with: 16 bytes for ``ISIN@REGISTER``, 12 for an ISIN or currency in all registers.
+    """Return an asset prefix: 16 bytes for ``ISIN@REGISTER``, 12 for an ISIN or currency in all registers.
 
-    InvalidInput ``unknown_asset`` with the nearest.
+    Raises InvalidInput ``unknown_asset``, with the nearest name.
     """
     known = {asset_text(asset): asset for asset, _ in books.rows(Asset)}
     if "@" not in text:

@@ -1,4 +1,4 @@
-"""When an instruction failed and when it ended. Its row forgets both; its earlier versions in the index tell."""
+"""Finds when an instruction failed and ended, from the earlier versions of its row in the index."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ __all__ = ["Timeline", "is_failing"]
 
 
 def is_failing(row: InstructionRow) -> bool:
-    """Whether the last attempt to settle it failed. The ledger calls a locked one pending while an order stops it."""
+    """Return whether the last settlement attempt failed. A locked instruction that an order blocks is stored as
+    pending."""
     return row.settlement is Settlement.FAILING or (row.is_locked and row.reason is IsoReason.SBLO)
 
 
@@ -42,6 +43,6 @@ class Timeline:
         return data is not None and test(InstructionRow.decode(data))
 
     def _first(self, test: Callable[[InstructionRow], bool], until: int) -> int:
-        """What happened before the index begins counts as happened at its base, which is in no period."""
+        """Events before the start of the index count at its base height, which is in no period."""
         lowest = max(self._row.entry.height, self._past.index.base)
         return bisect_left(range(until), True, lowest, key=lambda at: self._holds(test, at))

@@ -46,4 +46,4 @@ def _bound(past: Past, text: str, *, is_end: bool) -> tuple[bool, int]:
         return True, close_of(calendar_of(past.index.at(past.index.height)), read_day(text) - before)
     except ValueError as error:
         hint = "Give a height, a day such as 2026-03-02, or a time such as 2026-03-02T17:00+08:00"
-        raise InvalidInput(f"{text!r} is no height and no time", why=str(error), hint=hint, code="bad_time") from None
+        raise InvalidInput(f"{text!r} is not a height or a time", why=str(error), hint=hint, code="bad_time") from None

@@ -107,9 +107,9 @@ def trades(
 def first_settled(
     instructions: Instructions, changes: Sequence[Change], is_told: Callable[[Found], bool]
 ) -> list[tuple[Found, Moment]]:
-    """Return the instructions that stand for a trade whose first piece settled in a block, with that moment.
+    """Return the trades whose first piece settled in a block, with the time of that settlement.
 
-    A party that is no side of the whole trade, such as the central counterparty, gets its own pieces instead.
+    A party that is not a side of the whole trade, such as the central counterparty, gets its own pieces instead.
     """
     first: dict[bytes, tuple[Found, Moment]] = {}
     for change in changes:

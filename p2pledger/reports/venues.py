@@ -1,7 +1,7 @@
-"""How long each venue waits until it is told the outcome of an instruction: settled, or failed with a reason.
+"""Each venue's wait for the outcome of its instructions: settled, or failed with a reason.
 
-A node tells an outcome when it knows the block final, and a node with an index notes that moment by its own clock.
-Where it has no such note, the time of the block stands in. The way between venue and node is not counted.
+A node reports an outcome when the block is final. A node with an index records that time by its own clock; otherwise
+the block's time is used. Network delay between venue and node is excluded.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
 
 
 def _told_at(past: Past, height: int) -> tuple[int, bool]:
-    """When the outcomes of a block were told, and whether the node measured that."""
+    """Return when a block's outcomes were reported, and whether the node measured that time."""
     made_ms = past.index.time_at(height) or 0
     timing = read_timing(past.index.path.parent.parent, height, past.index.block_at(height) or b"")
     if timing.final_ms and abs(timing.accepted_ms - made_ms) <= _LIVE_MS:

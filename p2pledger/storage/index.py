@@ -67,8 +67,8 @@ _GATHERED: Final = 4_096
 _MERGED: Final = 16
 """Runs that are merged into one."""
 _BITS: Final = (8, 12, 16)
-"""Of an identifier: they say in which list of a run it is. Runs of a million transactions, with the most bits, are not
-merged: whoever follows events would have to wait for it."""
+"""The leading bits of an identifier that select its list in a run. The largest runs, of a million transactions, are not
+merged, because that would delay event streams."""
 _CHECKPOINT_PAGES: Final = 4_000
 _WRITER_CACHE_KIB: Final = 16_384
 """Rows are inserted in key order, so a write seldom returns to a page."""
@@ -113,7 +113,7 @@ class Index(IndexReader):
         self._lock = DirectoryLock(folder, "the index of a node")
         try:
             if why := unfit(path, network_id):
-                self.notes.append(f"{path} is made anew: {why}")
+                self.notes.append(f"{path} is rebuilt: {why}")
                 remove_index(folder)
             self._open_to_write(path, network_id)
             super().__init__(folder, network_id)
@@ -127,7 +127,7 @@ class Index(IndexReader):
         self._lock.release()
 
     def clear(self) -> None:
-        """Throw everything away, to begin anew."""
+        """Delete the index and start an empty one."""
         with self._reading:
             self._reader.close()
             self._writer.close()
@@ -199,7 +199,7 @@ class Index(IndexReader):
 
     @property
     def size_bytes(self) -> int:
-        """What the index takes of the disk."""
+        """The size of the index on disk."""
         parts = (self.path, self.path.with_name(self.path.name + "-wal"))
         return sum(part.stat().st_size for part in parts if part.exists())
 
@@ -394,7 +394,7 @@ class Index(IndexReader):
         return True
 
     def shrink(self) -> None:
-        """Give the free pages back to the file system. It needs free space for twice what is kept."""
+        """Return the free pages to the file system. This needs free space for twice the remaining data."""
         with told(self.path):
             self._writer.execute("VACUUM")
             self._writer.execute("PRAGMA wal_checkpoint(TRUNCATE)")

@@ -1,6 +1,6 @@
-"""Reading the index of a node (``index.py``), in its own process or in another one, while it is written.
+"""Reads a node's index (``index.py``) from any process while it is being written.
 
-What a height says never changes, so whoever reads about one reads consistently, however long it takes.
+The data of a height never changes, so reads about one height are consistent however long they take.
 """
 
 from __future__ import annotations
@@ -58,17 +58,17 @@ RECENT_MARK: Final = b"\xff"
 SUBTREES: Final = 66
 """A table for the hashes at the top of large tables (``ledger/subtrees.py``)."""
 PLACE_BYTES: Final = 16
-"""Of a transaction in a list: 8 bytes of its identifier, and 8 that say where it is."""
+"""The size of a transaction's entry in a list: 8 bytes of its identifier, and 8 of its position."""
 MOST_IN_BLOCK: Final = 1 << 24
 CACHE_KIB: Final = 32_768
 _FORGOTTEN: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
-"""Codes in a block that say nothing of what became of the transaction elsewhere."""
+"""Receipt codes that do not rule out another outcome of the same transaction in another block."""
 _PAGE: Final = 500
 """Keys in one statement."""
 _ENTRIES_PAGE: Final = 32
 """Rows of ``entries`` that are fetched at once: one may hold all movements of a block."""
 _BEHIND_ALL: Final = b"\xff" * 129
-"""Behind every key, since none has more than 128 bytes."""
+"""Sorts after every key, since none has more than 128 bytes."""
 _ROWS_AT: Final = """
 WITH RECURSIVE keys (key) AS (
     SELECT (SELECT key FROM rows WHERE tbl = :table AND key >= :start AND key < :end ORDER BY key LIMIT 1)
@@ -91,9 +91,9 @@ _ZLIB: Final = 0x78
 
 
 class IndexReader:
-    """The file, open for reading; any thread may use it, one at a time.
+    """The index file, open for reading by one thread at a time.
 
-    An index that was made anew meanwhile is found by the next question for its ``height``.
+    If the index is rebuilt, the next read of ``height`` switches to the new file.
     """
 
     def __init__(self, folder: Path, network_id: bytes) -> None:
@@ -101,7 +101,7 @@ class IndexReader:
         self.path = folder / INDEX_FILE
         self._network_id = network_id
         self._reading = threading.RLock()
-        """Held by whoever reads, so that nothing is thrown away under his eyes."""
+        """Held while reading, so that the file is not replaced meanwhile."""
         self._sorts = count()
         self._open_to_read()
 
@@ -151,20 +151,20 @@ class IndexReader:
 
     @property
     def height(self) -> int:
-        """Of the newest block in the index; -1 if it has none."""
+        """The height of the newest block in the index; -1 if it is empty."""
         self._follow()
         [(newest,)] = self._rows("SELECT coalesce(max(height), -1) FROM blocks")
         return int(newest)
 
     @property
     def base(self) -> int:
-        """The height whose state the index begins with: 0, or that of a snapshot. It knows what happened above."""
+        """The height of the index's first state: 0, or that of a snapshot. Events are kept above it."""
         [(base,)] = self._rows("SELECT coalesce(min(height), 0) FROM blocks")
         return int(base)
 
     @property
     def is_pruned(self) -> bool:
-        """Whether its ``base`` comes from pruning."""
+        """Whether ``base`` results from pruning."""
         return bool(self._rows("SELECT 1 FROM meta WHERE name = 'pruned'"))
 
     @property
@@ -239,8 +239,7 @@ class IndexReader:
         return found[0][0] if found else b""
 
     def receipts(self, height: int) -> tuple[bytes, bytes, dict[int, str]]:
-        """Of the transactions of a block: 32 bytes of each identifier, 4 of each receipt, and which rules refused, by
-        number from 0 on."""
+        """Return a block's transaction identifiers (32 bytes each), receipts (4 bytes each) and refusing rules."""
         found = self._rows("SELECT ids, codes, rules FROM blocks WHERE height = ?", height)
         self._require_state(height - 1)
         ids, codes, rules = found[0] if found else (b"", b"", b"")
@@ -249,9 +248,9 @@ class IndexReader:
     def entries(
         self, account: bytes, height: int, skip: int, limit: int, *, explained: bool = False
     ) -> Iterator[BlockEntries]:
-        """What happened to an account from the block of ``height`` on, behind the first ``skip`` entries of that block.
+        """Yield an account's entries from a height on, after the first ``skip`` entries of that block.
 
-        At most ``limit`` entries, in order; what concerned everybody is among them. If ``explained``, each movement
+        There are at most ``limit``, in order, including those that concern everybody. If ``explained``, each movement
         ends with the fields of a ``CauseEntry``.
         """
         column = self._causes if explained else "NULL"
@@ -322,9 +321,9 @@ class IndexReader:
         return sorted(place for place in places if place[1] > base)
 
     def outcomes(self, ids: Sequence[bytes]) -> list[OutcomeLine | None]:
-        """What became of transactions, in their order; None for those that no block has.
+        """Return the outcome of each transaction, or None if no block has it.
 
-        Of several copies the one that succeeded counts, else the last that was judged.
+        Among several copies, the successful one counts, else the last one that was executed.
         """
         with self._reading:
             places = self._places(set(ids))
@@ -386,7 +385,7 @@ class IndexReader:
     def rows(
         self, table: int, height: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
     ) -> list[tuple[bytes, bytes]]:
-        """Up to ``limit`` (key, row) below a prefix and behind ``after``, in key order, as a block left them."""
+        """Return up to ``limit`` (key, row) with a prefix and beyond ``after``, in key order, as of a height."""
         start = prefix if after is None or after < prefix else after + b"\0"
         segment = self._segment_at(table, height)
         values = {"table": segment, "height": height, "start": start, "end": prefix + _BEHIND_ALL, "limit": limit}
@@ -396,9 +395,9 @@ class IndexReader:
         return found
 
     def pages(self, table: int, height: int, prefix: bytes = b"") -> Iterator[list[tuple[bytes, bytes]]]:
-        """All that ``rows`` gives, in pages of any length; several times faster where most rows have few versions.
+        """Yield all ``rows`` in pages of any length. This is several times faster if most rows have few versions.
 
-        It reads versions as they lie, and jumps over the rest of the last key of each page.
+        It reads versions in stored order, and skips the remaining versions of each page's last key.
         """
         sql = "SELECT key, height, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? ORDER BY key, height LIMIT ?"
         start, segment = prefix, self._segment_at(table, height)
@@ -421,7 +420,7 @@ class IndexReader:
         return found
 
     def _versions_around(self, table: int, keys: list[bytes]) -> list[tuple[Any, ...]]:
-        """Where few other keys lie between these, one scan over them all costs less than a search for each."""
+        """If few other keys lie between these, one scan is cheaper than a search for each."""
         select, ends = "SELECT key, height, value FROM rows WHERE tbl = ? AND key", (keys[0], keys[-1])
         if not self._rows(f"{select} BETWEEN ? AND ? LIMIT 1 OFFSET ?", table, *ends, 2 * len(keys)):
             return self._rows(f"{select} BETWEEN ? AND ? ORDER BY key, height", table, *ends)
@@ -483,7 +482,7 @@ class IndexReader:
         self._require_state(first - 1)
 
     def _sorted(self, select: str, values: Sequence[Any], fetch: str, page: int) -> Iterator[Any]:
-        """Sorts what ``select`` finds into a temporary table on disk, and fetches that page by page.
+        """Sort the result of ``select`` into a temporary table on disk, and fetch it in pages.
 
         No read stays open between pages, so a slow consumer does not make the write-ahead log grow.
         """
@@ -510,9 +509,9 @@ class IndexReader:
 
 
 def unfit(path: Path, network_id: bytes) -> str:
-    """Why the file that lies there is of no use; empty if it is, or if there is none.
+    """Return why an existing file is unusable; empty if it is usable or absent.
 
-    StorageFailed where a full disk does not let anybody look: the file may be as good as ever.
+    Raises StorageFailed if a full disk prevents the check, since the file may be intact.
     """
     if not path.exists():
         return ""
@@ -535,12 +534,12 @@ def _weight(line: OutcomeLine) -> tuple[bool, bool, int]:
 
 
 def first_bits(identifier: bytes) -> int:
-    """As many as the longest of ``_BITS``."""
+    """Return as many leading bits as the largest of ``_BITS``."""
     return int.from_bytes(identifier[:2], "big")
 
 
 def _found(listed: bytes, begins: bytes) -> Iterator[int]:
-    """Where the places of identifiers that begin so are."""
+    """Yield the offsets of the entries whose identifiers have this prefix."""
     at = listed.find(begins)
     while at >= 0:
         if at % PLACE_BYTES == 0:
@@ -565,7 +564,7 @@ class PastState:
     def scan(
         self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
     ) -> list[tuple[bytes, bytes]]:
-        """Up to ``limit`` (key, row) below a prefix and behind ``after``, in key order."""
+        """Return up to ``limit`` (key, row) with a prefix and beyond ``after``, in key order."""
         if table == VIEW_INDEX_TABLE and prefix and prefix[0] in VIEW_INDEX_KINDS:
             return self._recent(lambda: self._index.rows(RECENT, self.height, prefix, after, limit)) or []
         return self._index.rows(table, self.height, prefix, after, limit)
@@ -584,7 +583,7 @@ class PastState:
 
 @contextmanager
 def told(path: Path) -> Iterator[None]:
-    """DamagedStore or StorageFailed in place of what SQLite and the system raise."""
+    """Translate SQLite and system errors to DamagedStore or StorageFailed."""
     try:
         yield
     except (sqlite3.Error, OSError) as error:
@@ -594,5 +593,5 @@ def told(path: Path) -> Iterator[None]:
             "the index cannot be read or written",
             where=str(path),
             why=getattr(error, "strerror", None) or str(error),
-            hint="Look at the disk and its free space. The index can be deleted: the node makes it anew",
+            hint="Check the disk and its free space. The index can be deleted; the node rebuilds it",
         ) from error

@@ -43,7 +43,7 @@ async def statement(
     """The statement of account of a party, from the day ``first`` to the end of the day ``last``, or until now."""
 
     def readable(look: Look) -> frozenset[bytes] | None:
-        """The node tells its operator of all accounts of a party, and a custodian may know only some. None: all."""
+        """Return the party's accounts that the reader may see, or None for all. The node's own key sees them all."""
         accounts = look.read.accounts_for("the statement of", who)
         if asset:
             look.asset(asset)

@@ -10,8 +10,8 @@ from tests.cli.commands import Command
     [
         (("broker-1", "--asset", "CNY@ICBD"), "Did you mean CNY@ICBC"),
         (("brokr-1",), "Did you mean broker-1"),
-        (("broker-1", "--after", "3-x"), "'3-x' is no cursor"),
-        (("broker-1", "--until", "soon"), "'soon' is no height"),
+        (("broker-1", "--after", "3-x"), "'3-x' is not a cursor"),
+        (("broker-1", "--until", "soon"), "'soon' is not a height"),
         (("broker-1",), "keeps no history index"),
     ],
 )

@@ -139,7 +139,7 @@ def test_each_report_has_three_formats_and_follows_the_reading_rule(market: Mark
         ("feed --asset CND100000071", "Did you mean CND100000017?"),
         ("feed --venue VENU-A", "Did you mean VENUE-A?"),
         ("fails --from 2026-03-02 --to 2026-03-01", "is before"),
-        ("exposure --at soon", "is no height and no time"),
+        ("exposure --at soon", "is not a height or a time"),
         ("transactions --mic XSHG", "VENUE-A=XSHG"),
     ],
 )

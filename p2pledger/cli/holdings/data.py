@@ -58,15 +58,13 @@ class ResultFormat(StrEnum):
 def export(
     names: Annotated[
         list[str],
-        typer.Argument(
-            metavar="TABLE...", help="holdings, movements, instructions, blocks, register and more; or all."
-        ),
+        typer.Argument(metavar="TABLE...", help="trades, postings, holdings, movements, register and more; or all."),
     ],
     first: FromOption = "",
     last: ToOption = "",
     asset: AssetOption = "",
     party: PartyOption = "",
-    form: Annotated[FileFormat, typer.Option("--format", help="Of the files.")] = FileFormat.PARQUET,
+    form: Annotated[FileFormat, typer.Option("--format", help="The file format.")] = FileFormat.PARQUET,
     out: Annotated[
         Any,  # A text or a Path. Parsing it as a Path would drop a slash of s3://.
         typer.Option("--out", parser=str, metavar="PATH", help="The folder, or with --follow s3://BUCKET/PREFIX."),
@@ -204,7 +202,7 @@ def sql(
     last: ToOption = "",
     asset: AssetOption = "",
     party: PartyOption = "",
-    form: Annotated[ResultFormat, typer.Option("--format", help="Of the result.")] = ResultFormat.TABLE,
+    form: Annotated[ResultFormat, typer.Option("--format", help="The output format.")] = ResultFormat.TABLE,
     seconds: SecondsOption = 30,
     memory_mib: MemoryOption = 1_024,
     directory: DirectoryOption = DEFAULT_DIRECTORY,

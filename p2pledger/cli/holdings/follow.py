@@ -6,9 +6,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, emit
-from p2pledger.cli.shared.report_options import CsvOption, print_csv
+from p2pledger.cli.options import DEFAULT_DIRECTORY, CsvOption, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, emit, print_csv
 from p2pledger.cli.shared.views import ReaderOption, WhoArgument
 
 if TYPE_CHECKING:
@@ -38,10 +37,10 @@ def follow(
     node: NodeOption = "",
     as_csv: CsvOption = False,
 ) -> None:
-    """Print all that happened to an account, and what happens from now on: one JSON object a line.
+    """Print an account's past and new events, one JSON object a line.
 
-    Each event comes once, in order, whatever caused it. To go on behind the last one, whatever was restarted
-    meanwhile, give its "cursor" to --after. Needs a cluster with an index: p2pledger cluster up --index.
+    Each event arrives once and in order. To resume after any restart, give the "cursor" of the last event to
+    --after. Needs a cluster with an index: p2pledger cluster up --index.
 
     \b
     Examples: p2pledger account follow broker-1
@@ -108,7 +107,7 @@ def _plain(event: Event) -> dict[str, Any]:
 
 @command
 def index(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
-    """Show which node keeps the past by account, how far its index is, and what that takes of the disk."""
+    """Show which node has an index, its height, and its size on disk."""
     import trio
 
     from p2pledger.api.index import index_of

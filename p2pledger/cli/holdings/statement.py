@@ -48,7 +48,7 @@ def statement(
     as_json: JsonOption = False,
     reader: LookOption = "",
 ) -> None:
-    """Print a statement of account: what was there, each movement, and what is there then, by asset and bucket.
+    """Print a statement of account: opening balances, movements with their causes, and closing balances.
 
     A day ends by the calendar of the register. The movements are checked against the state of the ledger at both ends:
     exit code 1 if they do not add up. Needs a cluster with an index: p2pledger cluster up --index.
@@ -140,7 +140,7 @@ def _print_page(rows: Sequence[Sequence[str]]) -> None:
 
 
 def _ends(what: str, balances: Iterable[tuple[str, Decimal]]) -> list[tuple[str, ...]]:
-    """The free units, and what else there is."""
+    """Return rows for the free balance and for every other non-zero bucket."""
     return [
         ("", what, "", "", bucket, "", f"{balance:,f}") for bucket, balance in balances if balance or bucket == "free"
     ]

@@ -58,7 +58,7 @@ def trail(
 ) -> None:
     """Show who did what, by which authority, with the values before and after.
 
-    It reads the files of a node with an index, which may be running.
+    A contract's trail shows each execution with its inputs. The command reads the files of a node with an index.
 
     \b
     Examples: p2pledger audit trail CND100000017 --proof bond.trail
@@ -115,7 +115,7 @@ def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
 
 @command
 def verify(
-    path: Annotated[Path, typer.Argument(metavar="FILE", help="What 'audit trail --proof' wrote.")],
+    path: Annotated[Path, typer.Argument(metavar="FILE", help="A file from 'audit trail --proof'.")],
     genesis: Annotated[
         str, typer.Option("--genesis", metavar="HASH", help="The hash of the genesis; the cluster's if not given.")
     ] = "",
@@ -133,7 +133,7 @@ def verify(
 
     form, known = one_format(as_json, as_csv), known_genesis(genesis, directory)
     if not path.is_file():
-        raise InvalidInput(f"{path} is no file", hint="'p2pledger audit trail --proof' writes one", code="no_file")
+        raise InvalidInput(f"{path} is not a file", hint="'p2pledger audit trail --proof' writes one", code="no_file")
     with path.open("rb") as file:
         try:
             found = check_trail(file, known)

@@ -1,7 +1,6 @@
-"""Audit trails: who did what to an instrument, party or instruction, by which authority, before and after.
+"""Audit trails of instruments, parties, instructions and contracts: actions, authorities and changed values.
 
-``evidence.py`` picks what concerns a subject (``subject.py``) from the blocks that the index names (``indexed.py``) or
-that are executed again (``replay.py``). ``steps.py`` turns that evidence into words.
-``proof.py`` writes the evidence with its proofs, and gives the same function the same evidence
-when the file is checked. So a file holds no sentence that a forger could edit.
+``evidence.py`` selects the evidence on a subject (``subject.py``) from indexed (``indexed.py``) or re-executed blocks
+(``replay.py``). ``steps.py`` and ``contracts.py`` format it. ``proof.py`` writes the evidence with its proofs, and
+formats it again when the file is verified. So a file contains no text that a forger could edit.
 """

@@ -1,4 +1,4 @@
-"""Selects from a block what concerns a subject, as far as the reader may see it."""
+"""Selects a block's rows and transactions that concern a subject and are visible to the reader."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The evidence of a trail from the index, without executing blocks.
 
-The marks of an instruction name the blocks that concern it (``ledger/marks.py``), so its trail costs what its steps
-cost. For a party or an instrument, the changes of the period are read in order.
+The marks of an instruction or contract name its blocks (``ledger/marks.py``), so the cost is proportional to its steps.
+For a party or an instrument, the changes of the period are read in order.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A trail as a file that anybody checks offline, knowing only the hash of the genesis (docs/integrating/history.md).
 
-The file is a sequence of records, each behind its length in 4 bytes, so neither side holds it in memory:
+The file is a sequence of records, each preceded by its length in 4 bytes, so neither side holds it in memory:
 
     ["trail", 1, kind, name, [mark, ...], [holding, ...]]
     ["header", header]             of every block from the first of the period on, each the child of the one before
@@ -16,7 +16,7 @@ Proved: each block is final; each value stood in the state; each transaction is 
 valid signatures. A row whose key names the subject is *followed*: each value before must be the last value after, from
 the beginning of the period to its end. So no change of such a row can be left out, unless others cancel it.
 
-Not proved: that no row or transaction is left out altogether, and which transaction or due work caused which change
+Not proved: that no row or transaction is left out altogether, and which transaction or task caused which change
 inside a block. That takes all blocks. The sum finds damage; a forger can write a new one.
 """
 
@@ -73,7 +73,7 @@ _Prover = Callable[[int, bytes], bytes]
 
 @dataclass(frozen=True, slots=True)
 class ProvedTrail:
-    """What a file is about: the blocks above height ``after`` up to ``height``. ``digest``: SHA-256 of the file."""
+    """The scope of a proof: the blocks above height ``after`` up to ``height``. ``digest``: SHA-256 of the file."""
 
     subject: Subject
     after: int
@@ -109,11 +109,11 @@ def read_records(file: IO[bytes]) -> Iterator[_Record]:
         size = int.from_bytes(head, "big")
         left -= 4 + size
         if left < 0 or size > _MOST_RECORD_BYTES:
-            raise PeerFault("the file is cut off, or is no audit trail", code="malformed")
+            raise PeerFault("the file is cut off, or is not an audit trail", code="malformed")
         data = file.read(size)
         record = decode(data, limit_bytes=_MOST_RECORD_BYTES, what="record of a trail")
         if type(record) is not tuple or not record:
-            raise PeerFault("a record is no array", code="malformed")
+            raise PeerFault("a record is not an array", code="malformed")
         if record[0] == "sum":
             if left or record != ("sum", digest.digest()):
                 raise PeerFault("the file was changed after it was written", code="damaged")
@@ -264,10 +264,10 @@ def _step_record(
 
 
 def check_trail(file: IO[bytes], genesis_hash: Trusted = None) -> ProvedTrail:
-    """What a file proves. ``genesis_hash`` is that of the network one knows; None takes the file's word for it.
+    """Verify a file against a trusted genesis hash. With None, the file's own genesis is accepted.
 
-    PeerFault with a code of ``check_finality``, or ``damaged``, ``bad_proof``, ``bad_signature``, ``missing_row``,
-    ``wrong_subject`` or ``gap``.
+    Raises PeerFault with a code of ``check_finality``, or ``damaged``, ``bad_proof``, ``bad_signature``,
+    ``missing_row``, ``wrong_subject`` or ``gap``.
     """
     # Headers first: no row is decoded before a quorum has vouched for the root above it.
     header: Header | None = None
@@ -276,7 +276,7 @@ def check_trail(file: IO[bytes], genesis_hash: Trusted = None) -> ProvedTrail:
         if record[0] == "header":
             below, header = header, _header(record)
             if below is not None and header.parent != below.id:
-                raise PeerFault(f"header {header.height} is no child of the one before it", code="broken_chain")
+                raise PeerFault(f"header {header.height} is not a child of the one before it", code="broken_chain")
         elif record[0] == "final":
             finality = check_finality(Fields(record[1:], what="final", count=1).binary("proof"), genesis_hash)
     if finality is None or finality.header != header:
@@ -362,7 +362,9 @@ def _checked_step(evidence: Evidence, subject: Subject) -> Step:
     before, after = Books(evidence.before), Books(evidence.after)
     for place in evidence.changed:
         if before.read(*place) == after.read(*place) or not subject.covers(*place, before, after):
-            raise PeerFault(f"a record at height {evidence.header.height} is no change of it", code="wrong_subject")
+            raise PeerFault(
+                f"a record at height {evidence.header.height} is not a change of the subject", code="wrong_subject"
+            )
     return step_of(evidence, subject=subject)
 
 
@@ -386,7 +388,7 @@ def _evidence(record: _Record, header: Header, child: Header) -> Evidence:
         place = Fields(item, what="changed row", count=2)
         table = place.integer("table")
         if table not in KEY_WIDTHS or table in BOOKKEEPING:
-            raise PeerFault(f"table {table} is no part of a trail", code="malformed")
+            raise PeerFault(f"table {table} is not part of a trail", code="malformed")
         changed.add((Table(table), place.binary("key", KEY_WIDTHS[table])))
     count = fields.integer("count", most=1 << 24)
     found = [_executed(item, count, child) for item in fields.array("transactions", most=_MOST_ITEMS)]

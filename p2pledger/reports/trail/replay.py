@@ -31,7 +31,7 @@ __all__ = ["Replayed", "evidence_of", "replay", "trail"]
 
 @dataclass(frozen=True, slots=True)
 class Replayed:
-    """A block, the state before it, and what came of it."""
+    """A block, the state before it, and its outcome."""
 
     header: Header
     batches: Sequence[core.Columns]
@@ -76,7 +76,7 @@ def evidence_of(block: Replayed, subject: Subject, read: Reading) -> Evidence | 
 
 
 def _touches(item: object, subject: Subject, changed: Collection[Place]) -> bool:
-    """Whether something that a rule did is about the subject, though its transaction may not name it."""
+    """Return whether a movement or written row concerns the subject, even if its transaction does not name it."""
     if isinstance(item, Movement):
         references = item.source_spot.reference, item.target_spot.reference
         return subject.is_in(item.asset, item.source, item.target, *references)

@@ -49,7 +49,7 @@ class FieldChange:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What a block did to a record: ``record`` is its kind, such as holding, and ``of`` says which one."""
+    """A block's change to a record. ``record`` is its kind, such as holding, and ``of`` identifies it."""
 
     record: str
     of: str

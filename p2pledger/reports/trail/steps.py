@@ -58,7 +58,7 @@ class Witness:
 
 @dataclass(frozen=True, slots=True)
 class Executed:
-    """A signed transaction, its place in its block from 0 on, and what became of it."""
+    """A signed transaction, its index in the block, and its receipt."""
 
     index: int
     signed: bytes
@@ -67,7 +67,7 @@ class Executed:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What of a block concerns a subject. ``has_due_work``: the ledger itself did some of it."""
+    """The part of a block that concerns a subject. ``has_due_work``: scheduled tasks caused some of it."""
 
     header: Header
     before: Witness

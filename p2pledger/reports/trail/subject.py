@@ -1,4 +1,4 @@
-"""What a trail is about, and which rows belong to it: those that name it in their key or their value."""
+"""The subject of a trail. Its rows are those that name it in their key or value."""
 
 from __future__ import annotations
 
@@ -46,12 +46,11 @@ _MAX_SUGGESTED: Final = 20_000
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """``marks`` are the bytes that name it: an ISIN or asset, a party's accounts, an instruction with its match
-    and its successors.
+    """``marks`` identify it: an ISIN or asset, a party's accounts, a contract, or an instruction and its relatives.
 
-    ``holdings``: the keys of those that an instruction moves. ``entry_height``: when the first of its
-    instructions entered. ``last_height``: the last state that has it, if it has retired; else 0. ``trade_day``
-    tells its instructions from others that had their identifiers before or after the duplicate window.
+    ``holdings``: the keys of the holdings that an instruction or contract moves. ``entry_height``: the block that
+    entered it. ``last_height``: the last state that has it if it has retired, else 0. ``trade_day`` distinguishes its
+    instructions from others that used their identifiers outside the duplicate window.
     """
 
     kind: str
@@ -70,11 +69,11 @@ class Subject:
         return replace(self, marks=tuple(mark for mark, row in rows if row is None or row.trade_day == self.trade_day))
 
     def is_in(self, *parts: bytes | None) -> bool:
-        """Whether any of these bytes name it."""
+        """Return whether any of these bytes name the subject."""
         return any(mark in part for part in parts if part for mark in self.marks)
 
     def covers(self, table: Table, key: bytes, before: Books, after: Books) -> bool:
-        """Whether the change that a block made to a row belongs to the trail."""
+        """Return whether a block's change to a row belongs to the trail."""
         if self.is_in(key, before.read(table, key), after.read(table, key)):
             return True
         if self.kind == "contract":
@@ -117,12 +116,12 @@ def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
 
 
 def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = None) -> Subject:
-    """What a user means, of one of ``KINDS`` or any. With ``past``, instructions are found by key, also retired ones.
+    """Resolve a user's text, as one of ``KINDS`` or any. With ``past``, retired records are found too.
 
-    InvalidInput ``unknown_subject`` with the nearest name, ``ambiguous_subject``, or ``not_entitled``.
+    Contracts are tried last. Raises InvalidInput ``unknown_subject``, ``ambiguous_subject`` or ``not_entitled``.
     """
     if kind not in ("", *KINDS):
-        raise InvalidInput(f"{kind!r} is no kind of subject", hint=f"Write {' or '.join(KINDS)}", code="usage")
+        raise InvalidInput(f"{kind!r} is not a kind of subject", hint=f"Write {' or '.join(KINDS)}", code="usage")
     books, found = read.books, list[Subject]()
     if kind in ("", "instrument"):
         with suppress(InvalidInput):
