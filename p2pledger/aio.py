@@ -189,6 +189,7 @@ class Cluster(_Awaited[local.Cluster]):
     stop = _awaits(local.Cluster.stop)
     restart = _awaits(local.Cluster.restart)
     advance = _calls(local.Cluster.advance)
+    fast_forward = _awaits(local.Cluster.fast_forward)
     snapshot = _awaits(local.Cluster.snapshot)
     restore = _awaits(local.Cluster.restore)
     cut = _calls(local.Cluster.cut)

@@ -220,6 +220,7 @@ class Cluster(Blocking[local.Cluster]):
     stop = _waits(local.Cluster.stop)
     restart = _waits(local.Cluster.restart)
     advance = _calls(local.Cluster.advance)
+    fast_forward = _waits(local.Cluster.fast_forward)
     snapshot = _waits(local.Cluster.snapshot)
     restore = _waits(local.Cluster.restore)
     cut = _calls(local.Cluster.cut)

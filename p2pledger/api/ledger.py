@@ -18,6 +18,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from dataclasses import replace
 from datetime import timedelta
 from decimal import Decimal
 from typing import Any, Final, TypeVar
@@ -29,7 +30,7 @@ from p2pledger.api.client import Client, ConnectionLost, Outcome, TimedOut
 from p2pledger.api.drafts import Draft
 from p2pledger.api.events import Events
 from p2pledger.api.market import Market
-from p2pledger.api.names import named_nodes
+from p2pledger.api.names import imitated_accounts, named_nodes
 from p2pledger.api.posted import PostedDraft, PostedDrafts
 from p2pledger.api.references import completed, identifier_named, record_named, with_accounts
 from p2pledger.api.signing import keys_for
@@ -54,8 +55,8 @@ _PAGE: Final = 1_000
 _TRADE: Final = "trade"
 """Two transfers in one transaction, beside the operations of the ledger."""
 _OF_A_TRADE: Final = ("seller", "buyer", "security", "quantity", "price")
-_UNKNOWN: Final = ("unknown_account", "unknown_asset")
-"""What may be known when the names are asked for again."""
+_UNKNOWN: Final = ("unknown_account", "unknown_asset", "bad_field", "no_key")
+"""Errors that newer names or key files may resolve. An unknown name in a list or policy makes a ``bad_field``."""
 
 Written = str | int | bool | Decimal | Sequence[Any] | Mapping[str, Any]
 """A value as people write it."""
@@ -74,7 +75,15 @@ class Ledger:
     ``ahead_ms`` tells how far the clocks of a test cluster were advanced, for deadlines.
     """
 
-    def __init__(self, client: Client, keypairs: Iterable[Keypair], ahead_ms: Callable[[], int] | None = None) -> None:
+    def __init__(
+        self,
+        client: Client,
+        keypairs: Iterable[Keypair],
+        ahead_ms: Callable[[], int] | None = None,
+        *,
+        key_files: Callable[[], Mapping[str, Keypair]] = dict,
+    ) -> None:
+        self._key_files = key_files
         self._ahead_ms = ahead_ms or (lambda: 0)
         self.client = client
         self._keypairs = tuple(keypairs)
@@ -133,7 +142,7 @@ class Ledger:
             made = await self._made(operations)
             if self.client.has_signed(once):
                 return made, bytes(32), []  # What it refers to may be gone since: nobody can say who signs it now.
-            return made, *await signed_by(self.client, made, self._keypairs, await self.names())
+            return made, *await self._with_names(lambda names: signed_by(self.client, made, self._keypairs, names))
 
         with preparing():
             made, payer, keypairs = await self._answered(prepare, timeout_s)
@@ -161,6 +170,7 @@ class Ledger:
         """
         status = await self._answered(self.client.status)
         draft.check(self.client.genesis.network_id, status.final_height)
+        await self._names_again(fresh=True)  # It also reads the key files.
         wanted = {key for policy in draft.asked.values() for key, _ in policy.keys}
         signing = [keypair for keypair in self._keypairs if keypair.public_key in wanted]
         if not signing:
@@ -248,13 +258,17 @@ class Ledger:
     async def operation(self, name: str, /, **fields: Written) -> Operation:
         """The operation of this name, for ``client.transact``. InvalidInput names the field that is wrong."""
         plain = {field: _plain(field, value) for field, value in fields.items()}
-        plain, _ = with_offsets(name, plain, time.time_ns() // 1_000_000)
+        plain, _ = with_offsets(name, plain, time.time_ns() // 1_000_000 + self._ahead_ms())
+        return await self._with_names(lambda names: self._operation(name, plain, names))
+
+    async def _with_names(self, work: Callable[[Names], Awaitable[_T]]) -> _T:
+        """Run ``work`` with the cached names, and once more with fresh ones if it lacks a name or a key."""
         try:
-            return await self._operation(name, plain, await self.names())
+            return await work(await self.names())
         except InvalidInput as error:
             if error.code not in _UNKNOWN:
                 raise
-        return await self._operation(name, plain, await self.names(fresh=True))
+        return await work(await self.names(fresh=True))
 
     async def _operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
         plain, names = await completed(self.client, names, name, plain)
@@ -268,8 +282,7 @@ class Ledger:
         (``2026-03-02``). That needs a node with an index (``--index``).
         """
 
-        async def ask() -> Holdings:
-            names = await self.names()
+        async def ask(names: Names) -> Holdings:
             account = await self._account(who, names)
             if at == "":
                 found = (await self.client.holdings(account)).lines
@@ -281,7 +294,7 @@ class Ledger:
             free = {line.asset: Decimal(line.free).scaleb(-names.decimals[line.asset]) for line in found}
             return Holdings({asset_text(asset): amount for asset, amount in free.items()})
 
-        return await self._answered(ask)
+        return await self._answered(lambda: self._with_names(ask))
 
     async def record_proof(self, name: str | bytes) -> bytes:
         """Return the file that proves a retired record. ``p2pledger.check_record`` verifies it and returns its rows.
@@ -327,7 +340,11 @@ class Ledger:
         """The names of parties and nodes, and the decimals of all assets; they are asked for once."""
         if self._names is None or fresh or self._names_since != self.client.times_restored:
             self._names_since = self.client.times_restored
-            self._names = await all_names(self.client)
+            files = self._key_files()
+            known = {keypair.public_key: keypair for keypair in (*files.values(), *self._keypairs)}
+            self._keypairs = tuple(known.values())  # A key that is known already may have been unlocked.
+            keys = {name: keypair.public_key for name, keypair in files.items()}
+            self._names = replace(await all_names(self.client), keys=keys)
         return self._names
 
 
@@ -385,7 +402,8 @@ async def all_names(client: Client) -> Names:
     """Return the resolver for all parties, nodes and assets. Founders keep the names that the genesis gives them."""
     founders = {member.name: member.account for member in client.genesis.members}
     accounts = {**await named_accounts(client), **founders}
-    return Names(accounts, await all_decimals(client), nodes=await named_nodes(client))
+    nodes, imitated = await named_nodes(client), await imitated_accounts(client, accounts)
+    return Names(accounts, await all_decimals(client), nodes=nodes, imitated=imitated)
 
 
 async def named_accounts(client: Client) -> dict[str, bytes]:

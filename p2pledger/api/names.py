@@ -1,4 +1,4 @@
-"""Fetches the names of a network's nodes. ``Names`` resolves them, together with the names of parties.
+"""Fetches the node names and look-alike accounts that ``Names`` needs besides the names of parties.
 
 A node has the name of its seat, or the one under which a vote admitted it as a reader. That is also how a block
 producer joins under pos and dpos, where seats never change.
@@ -6,6 +6,7 @@ producer joins under pos and dpos, where seats never change.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -41,6 +42,19 @@ async def named_nodes(client: Client) -> dict[bytes, str]:
     rows = await rows_of_kind(client, _GOVERNANCE, _READERS)
     readers = [(key[1:33], _only_field(data).text("name", most=64)) for key, data in rows.items()]
     return node_names(client.genesis.engine, seats, readers)
+
+
+async def imitated_accounts(client: Client, names: Iterable[str]) -> frozenset[bytes]:
+    """Return the accounts whose hexadecimal digits are among these names. One that may not be read counts too."""
+    found = set()
+    for account in {bytes.fromhex(name) for name in names if re.fullmatch(" *[0-9a-fA-F]{64} *", name)}:
+        try:
+            await client.party(account)
+        except RequestFailed as error:
+            if error.code == "unknown_account":
+                continue
+        found.add(account)
+    return frozenset(found)
 
 
 async def rows_of_kind(client: Client, table: int, kind: bytes = b"") -> dict[bytes, bytes]:

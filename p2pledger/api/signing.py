@@ -4,13 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from p2pledger.api.client import Client
+from p2pledger.api.client import Client, RequestFailed
+from p2pledger.api.staleness import preparing
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import SUSPENDED
 
-__all__ = ["keys_for"]
+__all__ = ["keys_for", "policy_keys"]
+
+
+async def policy_keys(client: Client, account: bytes) -> list[bytes]:
+    """Return the public keys in an account's policy. It is empty if the account is unknown or may not be read."""
+    try:
+        with preparing():
+            return [key for key, _ in (await client.party(account)).policy[1]]
+    except RequestFailed as error:
+        if error.code not in ("unknown_account", "not_entitled"):
+            raise
+        return []
 
 
 async def keys_for(

@@ -12,7 +12,7 @@ from p2pledger.api.client import Client, Place
 from p2pledger.api.failover import SILENCE_S
 from p2pledger.api.ledger import Ledger
 from p2pledger.cluster.consortium import load_genesis
-from p2pledger.cluster.keyfiles import KeyFile
+from p2pledger.cluster.keyfiles import KeyFile, load_keys
 from p2pledger.cluster.known_nodes import KnownNodes
 from p2pledger.cluster.remote import Remote
 from p2pledger.primitives.chain.genesis import Genesis
@@ -51,7 +51,8 @@ async def connect(
         async with remote.connect(member, node) as client:
             if outbox:
                 client.keep_outbox(outbox)
-            yield Ledger(client, [*map(_keypair, keys), *remote.consortium.member_keys.values()])
+            keypairs = [*map(_keypair, keys), *remote.consortium.member_keys.values()]
+            yield Ledger(client, keypairs, remote.ahead_ms, key_files=lambda: load_keys(remote.directory))
         return
     keys = list(keys)
     keypairs = [_keypair(key) for key in keys]

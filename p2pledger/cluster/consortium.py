@@ -27,14 +27,14 @@ from p2pledger.cluster.development import (
     with_overrides,
 )
 from p2pledger.cluster.directory import is_institution
-from p2pledger.cluster.keyfiles import KeyFile, development_keypair
+from p2pledger.cluster.keyfiles import KeyFile, development_keypair, key_path, load_keys
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, as_known, suggestion
+from p2pledger.primitives.names import account_named, account_of_key, as_known, suggestion
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.server.config import GENESIS_FILE, ServerConfig, load_keypair, write_node_directory
@@ -89,8 +89,10 @@ class Consortium:
     node_keys: Mapping[str, Keypair] = field(repr=False)
     member_keys: Mapping[str, Keypair] = field(repr=False)
     seed: int | None = None
-    parties: Callable[[], Mapping[str, bytes]] = field(default=dict, repr=False, compare=False)
-    """The accounts of the ledger's parties, by name. It is called only for a name that is not a founder's."""
+    resolver: Callable[[str], Names] | None = field(default=None, repr=False, compare=False)
+    """Asks the ledger for the names that resolve a text. A founder's name needs none."""
+    policy_keys: Callable[[bytes], Sequence[bytes]] = field(default=lambda account: (), repr=False, compare=False)
+    """Asks the ledger for the public keys in an account's policy."""
 
     @classmethod
     def make(
@@ -114,6 +116,10 @@ class Consortium:
         """
         profile, engine = chosen(profile, engine)
         names = validator_names(validators) if isinstance(validators, int) else tuple(validators)
+        for validator in names:
+            if "/" in validator or validator.startswith("."):
+                why = "it names the node's directory, so it has no slash and no leading dot"
+                raise InvalidInput(f"{validator!r} cannot name a validator", why=why, code="bad_validators")
         plans = {depository: MemberPlan(depository, ("depository",)) for depository in DEPOSITORIES}
         plans[BANK] = MemberPlan(BANK, ("bank",))
         for validator in names:
@@ -165,28 +171,53 @@ class Consortium:
         return {name: keys[name] for name in self.validators}
 
     def keypair(self, member: str) -> Keypair:
-        """The business key of a member. InvalidInput where it is not here, or as ``account``."""
-        try:
-            return self.member_keys[as_known(member, self.member_keys)]
-        except KeyError:
-            self.account(member)
-            hint = "Put its key file among the others, or let its owner sign a draft"
-            raise InvalidInput(f"the key of {member} is not here", hint=hint, code="no_key") from None
+        """Return the key file with this name, or else a local key in the party's policy.
+
+        InvalidInput ``no_key``, or as ``account``.
+        """
+        if (known := as_known(member, self.member_keys)) in self.member_keys:
+            return self.member_keys[known]
+        return self.keypairs(member)[0]
+
+    def keypairs(self, member: str) -> list[Keypair]:
+        """Return all local keys in a party's policy, or else the key file with its name. Errors as for ``keypair``."""
+        found = self.keys_of(self.account(member))
+        if not found and (known := as_known(member, self.member_keys)) in self.member_keys:
+            found = [self.member_keys[known]]
+        if not found:
+            hint = "Put its key file into keys/, or let its owner sign a draft"
+            raise InvalidInput(f"the key of {member} is not here", hint=hint, code="no_key")
+        return found
+
+    def keys_of(self, account: bytes) -> list[Keypair]:
+        """Return the local keys in an account's present policy. A node key signs only for its own account."""
+        wanted = self.policy_keys(account)
+        nodes = [key for key in self.node_keys.values() if account_of_key(key.public_key) == account]
+        here = {key.public_key: key for key in (*self.member_keys.values(), *nodes)}
+        return [here[key] for key in wanted if key in here]
 
     def account(self, member: str) -> bytes:
-        """The 32-byte account of a member or party. InvalidInput, with a suggestion, for a name that nobody has."""
+        """Return the account of a name, as ``Names.find_account`` does. InvalidInput ``unknown_member``."""
         founders = {name: account for account, name in self._names.items()}
         if (known := as_known(member, founders)) in founders:
             return founders[known]
-        parties = self.parties()
-        names, known = Names(parties), as_known(member, self.member_keys)
+        names = self.resolver(member) if self.resolver else Names()
+        known = as_known(member, self.member_keys)
         has_key = known in self.member_keys
-        if has_key and names.party_name(account_named(known)):  # A member stays itself if it has been renamed.
+        # A member keeps its first name after a renaming. Without a ledger to ask, every key is taken for a member's.
+        if has_key and (self.resolver is None or names.party_name(account_named(known))):
             return account_named(known)
-        if account := names.find_account(member) or (has_key and account_named(known)):
+        if account := names.find_account(member):
             return account
-        hint = suggestion(member, list(dict.fromkeys([*self.member_keys, *founders, *parties])))
+        hint = suggestion(member, list(dict.fromkeys([*founders, *(names.accounts or self.member_keys)])))
+        if has_key:
+            hint = "A key of this name is here, but no party has the name (docs/integrating/keys.md)"
         raise InvalidInput(f"there is no member {member!r}", hint=hint, code="unknown_member")
+
+    def session_name(self, member: str) -> str:
+        """Return the name under which nodes recognise a party: a member's own, or else its account in hexadecimal."""
+        name, account = as_known(member, self.member_keys), self.account(member)
+        return name if account == account_named(name) and len(name.encode()) <= 64 else account.hex()
 
     def name_of(self, account: bytes) -> str:
         """The member's name, or the account in hexadecimal."""
@@ -201,7 +232,7 @@ class Consortium:
         (directory / "keys").mkdir(mode=0o700, parents=True, exist_ok=True)
 
         def save_member(name: str) -> None:
-            KeyFile(name, self.member_keys[name]).save(directory / "keys" / f"{name}.json")
+            KeyFile(name, self.member_keys[name]).save(key_path(directory / "keys", name))
 
         def save_node(name: str) -> None:
             config = ServerConfig(node_directory(directory, name), name)
@@ -227,8 +258,7 @@ class Consortium:
                 node_keys[seat.name] = load_node_key(directory, seat)
             except BadConfiguration:
                 continue  # whoever starts that node is told
-        keys = (KeyFile.load(path) for path in sorted((directory / "keys").glob("*.json")))
-        return cls(genesis, node_keys, {key.name: key.keypair for key in keys}, seed)
+        return cls(genesis, node_keys, load_keys(directory), seed)
 
 
 def node_directory(directory: Path, name: str) -> Path:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
+from urllib.parse import quote
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
@@ -19,9 +21,10 @@ from p2pledger.signers.external import ExternalSigner
 from p2pledger.signers.files import PROTECTED_SCHEMA, protected_fields, protected_key
 from p2pledger.storage.files import read_bounded, write_durably
 
-__all__ = ["KeyFile", "development_keypair"]
+__all__ = ["KeyFile", "development_keypair", "key_path", "load_keys"]
 
 _KEY_SCHEMA: Final = "p2pledger.key/1"
+_MAX_STEM_BYTES: Final = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +103,29 @@ class KeyFile:
         if keypair.public_key != public_key:
             raise BadConfiguration("the public key does not belong to the secret one", where=str(path))
         return cls(name, keypair)
+
+
+def key_path(folder: Path, name: str) -> Path:
+    """Return the file for the key of any name, directly inside the folder. Different names get different files."""
+    stem = re.sub(r"^\.|[/\\%\x00-\x1f]", lambda found: quote(found[0], safe="").replace(".", "%2E"), name)
+    if len(data := stem.encode()) > _MAX_STEM_BYTES:
+        stem = f"{data[:128].decode(errors='ignore')}%%{sha256(data).hexdigest()}"
+    return folder / f"{stem}.json"
+
+
+def load_keys(directory: Path) -> dict[str, Keypair]:
+    """Return the keys in a directory's ``keys/``, by the names in the files.
+
+    Of several files with one name the last gets it, and the others are listed under their file names.
+    """
+    keys: dict[str, Keypair] = {}
+    paths: dict[str, Path] = {}
+    for path in sorted((directory / "keys").glob("*.json")):
+        key = KeyFile.load(path)
+        if key.name in paths:
+            keys[paths[key.name].name] = keys[key.name]
+        keys[key.name], paths[key.name] = key.keypair, path
+    return keys
 
 
 def development_keypair(seed: int, purpose: str, name: str) -> Keypair:

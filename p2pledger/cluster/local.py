@@ -8,20 +8,25 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from datetime import timedelta
+from dataclasses import replace
+from datetime import date, timedelta
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
 import trio
 
-from p2pledger.api.client import CannotConnect, Client, ConnectionLost, Place
-from p2pledger.api.ledger import Ledger
+from p2pledger.api.client import CannotConnect, Client, ConnectionLost, Place, TimedOut
+from p2pledger.api.ledger import Ledger, all_names
+from p2pledger.api.signing import policy_keys
+from p2pledger.api.staleness import allow_stale
 from p2pledger.cluster.checkpoints import Worlds
+from p2pledger.cluster.clocks import target_ms, wait_for_ledger
 from p2pledger.cluster.consortium import BROKERS, Consortium, MemberPlan
 from p2pledger.cluster.development import finality_s
 from p2pledger.cluster.directory import ClusterState, NodeState, is_cluster, refuse_foreign, trouble_of
 from p2pledger.cluster.faults import Faults
+from p2pledger.cluster.keyfiles import load_keys
 from p2pledger.cluster.node import Node
 from p2pledger.cluster.nodes import HOST, Nodes
 from p2pledger.cluster.opening import (
@@ -44,6 +49,8 @@ from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.text.dates import time_text
 from p2pledger.server.config import KEY_FILE, NETWORK_FILE, manifest_text
 from p2pledger.storage.files import write_durably
 from p2pledger.storage.lock import DirectoryLock
@@ -193,7 +200,8 @@ class Cluster:
         await trio.to_thread.run_sync(finish, self.directory, self.nodes)
         remove_unnamed(self.directory)
         self._lay_network(network)
-        self._nodes.ahead_ms = await trio.to_thread.run_sync(ledger_ahead_ms, [node.directory for node in self._nodes])
+        ahead_ms = await trio.to_thread.run_sync(ledger_ahead_ms, [node.directory for node in self._nodes])
+        self._nodes.ahead_ms = max(ahead_ms, 0 if before is None or fresh else before.ahead_ms)
         await self._nodes.start(self.nodes)
         if fresh and self._opening:
             await self._open_new()
@@ -356,6 +364,28 @@ class Cluster:
             raise InvalidInput(f"time cannot go back by {-by}", hint="Go back to a snapshot", code="bad_time")
         self._nodes.advance(by // timedelta(milliseconds=1))
 
+    async def fast_forward(self, when: str | timedelta | date, *, timeout_s: float = 60.0) -> int:
+        """``advance`` by a duration or to a time, and wait until the tasks that fell due have run.
+
+        ``when`` is a timedelta, a datetime with a time zone, a date (00:00 UTC), or a text: ``1d12h``, ``2027-03-02``,
+        ``2027-03-02T17:00+08:00``. Returns the new time in Unix milliseconds. Raises InvalidInput ``bad_time`` or
+        ``no_quorum`` before the clocks move, and TimedOut after.
+        """
+        now_ms, nodes = self._nodes.now_ms(), self._nodes.in_quorum()
+        time_ms = target_ms(when, now_ms)
+        if not nodes:
+            hint = "Restart nodes or heal the network first"
+            what = "scheduled tasks cannot run without a quorum"
+            raise InvalidInput(what, why=trouble_of(self.ps()), hint=hint, code="no_quorum")
+        self._nodes.advance(time_ms - now_ms)
+        with trio.move_on_after(timeout_s), allow_stale():  # An old answer only prolongs the wait.
+            for node in nodes:
+                async with self.connect(node=node.name, oversees=True) as client:
+                    await wait_for_ledger(client, time_ms)
+            return time_ms
+        what = f"the clocks are at {time_text(time_ms)}, but the ledger did not catch up within {timeout_s:g} s"
+        raise TimedOut(what, hint="It continues. To wait again, advance by 0s")
+
     async def snapshot(self, name: str = "") -> Snapshot:
         """Keeps the world as it is, for ``restore``: what all nodes have stored, their clocks, the faults in force.
 
@@ -450,7 +480,26 @@ class Cluster:
         """
         owner = member or next(iter(self.consortium.member_keys))
         place = node or next((one.name for one in self._nodes if one.is_running), self.nodes[0])
-        keypair = self.consortium.node_keys[place] if oversees else self.consortium.keypair(owner)
+        if oversees:
+            return self._session(self.consortium.node_keys[place], owner, place, node, oversees=True)
+        if not member or any(each.name == member for each in self.genesis.members):
+            return self._session(self.consortium.keypair(owner), owner, place, node)
+        return self._session_of_party(member, place, node)
+
+    @asynccontextmanager
+    async def _session_of_party(self, party: str, place: str, node: str) -> AsyncIterator[Client]:
+        """Look up a party that was registered after the genesis, and its key in ``keys/``."""
+        async with self.connect(node=place, oversees=True) as client:
+            names = await all_names(client)
+            known = replace(self.consortium, member_keys=load_keys(self.directory), resolver=lambda text: names)
+            keys = await policy_keys(client, known.account(party))
+        keypair = replace(known, policy_keys=lambda account: keys).keypairs(party)[0]
+        async with self._session(keypair, known.session_name(party), place, node) as client:
+            yield client
+
+    def _session(
+        self, keypair: Keypair, owner: str, place: str, node: str, *, oversees: bool = False
+    ) -> AbstractAsyncContextManager[Client]:
         host, port = self.address(place)
 
         def places() -> list[Place]:
@@ -489,7 +538,8 @@ class Cluster:
 
     async def ledger(self, member: str = "", node: str = "") -> Ledger:
         """The same with names, texts and decimal numbers; everybody's keys sign."""
-        return Ledger(await self.client(member, node), self.consortium.member_keys.values(), lambda: self.ahead_ms)
+        client, keypairs = await self.client(member, node), self.consortium.member_keys.values()
+        return Ledger(client, keypairs, lambda: self.ahead_ms, key_files=lambda: load_keys(self.directory))
 
     @staticmethod
     async def _hold(

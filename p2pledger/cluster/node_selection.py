@@ -63,6 +63,7 @@ async def reach(institution: Institution, consortium: Consortium, member: str, n
     owner = member or card.name
     has_key = bool(member) or not card.has_node or owner in consortium.member_keys
     abroad = consortium.keypair(owner) if has_key else load_keypair(institution.folder)
+    owner = consortium.session_name(member) if member else owner
     at_home = load_keypair(institution.folder) if own and not member else abroad
     own, others = [replace(one, keypair=at_home) for one in own], [replace(one, keypair=abroad) for one in others]
     known = KnownNodes(consortium.genesis.network_id, None if card.has_node else institution.directory)

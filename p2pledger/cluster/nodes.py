@@ -29,7 +29,7 @@ from p2pledger.cluster.resume import waits_for
 from p2pledger.cluster.threads import NodeInThread, NodesThread
 from p2pledger.network.neighbours import neighbours_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.server.config import NETWORK_FILE, load_config, write_config
+from p2pledger.server.config import NETWORK_FILE, SERVE_PARTIES_FILE, load_config, write_config
 
 __all__ = ["HOST", "Nodes"]
 
@@ -183,6 +183,7 @@ class Nodes:
         write_config(
             replace(config, peers=(), network=network, trace=self._trace, degree=self._degree, index=has_index)
         )
+        (node.directory / SERVE_PARTIES_FILE).touch()
         await node.spawn()
 
     def waits_for(self, node: Node) -> str:
@@ -258,10 +259,17 @@ class Nodes:
             for node in self:
                 nursery.start_soon(do, node)
 
+    def now_ms(self) -> int:
+        """Return the time of the nodes' clocks, without injected skews."""
+        return time.time_ns() // 1_000_000 + self.ahead_ms
+
+    def in_quorum(self) -> list[Node]:
+        """Return the nodes that run and can reach a quorum."""
+        return [node for node in self if node.is_running and not node.is_paused and not self.waits_for(node)]
+
     def advance(self, by_ms: int) -> None:
         """Set all clocks ahead. The skipped time is an outage only if there is no quorum."""
-        now_ms = time.time_ns() // 1_000_000 + self.ahead_ms
-        has_quorum = any(node.is_running and not node.is_paused and not self.waits_for(node) for node in self)
+        now_ms, has_quorum = self.now_ms(), bool(self.in_quorum())
         # The period includes earlier jumps, whose tasks may not have run yet. A restore may have undone the outage.
         self._outage_end_ms = min(self._outage_end_ms, now_ms) if has_quorum else now_ms + by_ms
         self.ahead_ms += by_ms

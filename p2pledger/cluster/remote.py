@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from contextvars import copy_context
 from dataclasses import replace
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import trio
 
 from p2pledger.api.client import CannotConnect, Client, NodeRefused, Place
 from p2pledger.api.ledger import all_decimals, all_names
+from p2pledger.api.references import with_accounts
+from p2pledger.api.signing import policy_keys
 from p2pledger.cluster.consortium import DEPOSITORIES, Consortium, node_directory, suggestion
 from p2pledger.cluster.control import running_state
 from p2pledger.cluster.directory import ClusterState, NodeState, is_institution, trouble_of
@@ -22,12 +25,23 @@ from p2pledger.cluster.institution import Institution
 from p2pledger.cluster.node_selection import reach
 from p2pledger.ledger.tables import Register, Table
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, as_known, asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.server.config import load_config
 
-__all__ = ["Remote", "TableReader", "decimals_of", "heights_of", "issuer_of", "require_asset", "table_rows"]
+__all__ = [
+    "Remote",
+    "TableReader",
+    "decimals_of",
+    "heights_of",
+    "issuer_of",
+    "load_consortium",
+    "require_asset",
+    "table_rows",
+]
 
+_T = TypeVar("_T")
 HOST = "127.0.0.1"
 _PAGE: Final = 1_000
 
@@ -40,27 +54,52 @@ class Remote:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.consortium = replace(Consortium.load(directory), parties=lambda: self.names.accounts)
+        self.consortium = replace(Consortium.load(directory), resolver=self.names_for, policy_keys=self._policy)
         self.institution = Institution.load(directory) if is_institution(directory) else None
         if self.institution is None:
             self.state: ClusterState = running_state(directory)
 
     @cached_property
     def names(self) -> Names:
-        """The resolver for all parties and nodes. A node is asked at its first use."""
+        """The resolver for all parties, nodes and local keys. A node is asked at its first use."""
+        return self.with_local_names(self._ask(all_names))
 
-        async def ask() -> Names:
+    def names_for(self, text: str) -> Names:
+        """Return ``names``, able to resolve this text also if it is the prefix of an account."""
+        names = self.names
+        if re.fullmatch("[0-9a-fA-F]{1,63}", text) and text.lower() not in names.prefixes:
+            self.names = self._ask(lambda client: with_accounts(client, names, text))
+        return self.names
+
+    def _policy(self, account: bytes) -> Sequence[bytes]:
+        return self._ask(lambda client: policy_keys(client, account))
+
+    def _ask(self, question: Callable[[Client], Awaitable[_T]]) -> _T:
+        async def ask() -> _T:
             async with self.connect() as client:
-                return self.with_own_node(await all_names(client))
+                return await question(client)
 
         with ThreadPoolExecutor(1) as thread:  # The caller may be inside a Trio run.
             return thread.submit(copy_context().run, lambda: trio.run(ask)).result()
 
-    def with_own_node(self, names: Names) -> Names:
-        """Add the institution's own node, which needs no vote in a public network, and then has no name there."""
+    def with_local_names(self, names: Names) -> Names:
+        """Add the key files and the institution's own node, which has no name on the ledger of a public network."""
+        names = replace(names, keys={name: key.public_key for name, key in self.consortium.member_keys.items()})
         if self.institution is None or not (card := self.institution.card).has_node:
             return names
         return replace(names, nodes={bytes.fromhex(card.node_key): card.name, **names.nodes})
+
+    def ahead_ms(self) -> int:
+        """Return how far a development cluster's clocks are ahead of the machine's."""
+        state = None if self.institution else ClusterState.load(self.directory)
+        return state.ahead_ms if state else 0
+
+    async def keypairs(self, client: Client, members: Iterable[str]) -> list[Keypair]:
+        """Return ``Consortium.keypairs`` of these parties, each key once, using a session that is open."""
+        accounts = {name: self.consortium.account(name) for name in members}
+        policies = {account: await policy_keys(client, account) for account in accounts.values()}
+        known = replace(self.consortium, policy_keys=policies.__getitem__)
+        return list({key.public_key: key for name in accounts for key in known.keypairs(name)}.values())
 
     def payer(self, member: str) -> str:
         """Who pays. Commands default to the first member of a cluster; an institution without that key pays itself."""
@@ -69,10 +108,7 @@ class Remote:
         return member
 
     def if_here(self, member: str) -> str:
-        """The member to ask as: this one if its key is here, else nobody in particular.
-
-        A party that a sponsor registered is no member, so outside a public network its key opens no session.
-        """
+        """Return the name if its key is here and every node admits it, and else "" for the directory's own session."""
         consortium = self.consortium
         if (known := as_known(member, consortium.member_keys)) not in consortium.member_keys:
             return ""
@@ -80,9 +116,9 @@ class Remote:
         is_welcome = is_own or consortium.genesis.profile == "public"
         return member if is_welcome or consortium.account(known) == account_named(known) else ""
 
-    def key_names(self) -> dict[bytes, str]:
-        """Return the names of the keys that are here, by their accounts."""
-        return {self.consortium.account(name): name for name in self.consortium.member_keys}
+    def signer_for(self, account: bytes) -> str:
+        """Return the name of an account if one of its keys is here, and else ""."""
+        return (self.names.name_of(account) or account.hex()) if self.consortium.keys_of(account) else ""
 
     def _nodes(self) -> tuple[NodeState, ...]:
         """As they are at the moment. They may all be gone and come back: whoever waits for an outcome waits on."""
@@ -91,22 +127,39 @@ class Remote:
 
     @asynccontextmanager
     async def connect(self, member: str = "", node: str = "") -> AsyncIterator[Client]:
-        """A client of ``member`` at ``node`` (the first that answers if empty).
+        """Open a session as a party at ``node``, or at the first node that answers.
 
-        Who names no member asks as the operator of the node, with its key, and so reads everything. Where that key is
-        not here, or the node is of an earlier version and refuses it, he asks as any member.
+        Without ``member`` it uses the node's own key, which reads everything. If that key is not here, or an older
+        node refuses it, it uses any member's. So does a party that the nodes do not admit, but only in an open network,
+        where everybody reads the same.
         """
+        async with AsyncExitStack() as stack:
+            try:
+                client = await stack.enter_async_context(self._session(member, node))
+            except NodeRefused as refusal:
+                if refusal.code != "stranger" or not member or self.if_here(member):
+                    raise
+                client = await stack.enter_async_context(self._session("", node))
+                if (await client.readers()).statement.is_closed:
+                    refusal.hint = f"{member} is not a member, and the network is closed. Ask as its custodian"
+                    raise
+            yield client
+
+    @asynccontextmanager
+    async def _session(self, member: str, node: str) -> AsyncIterator[Client]:
+        consortium = self.consortium
         if self.institution is not None:
-            own = self.institution.card.name  # To look up this name would need a connection in turn.
-            consortium = (
-                self.consortium if member else replace(self.consortium, parties=lambda: {own: account_named(own)})
-            )
-            async with reach(self.institution, consortium, member, node) as client:
+            is_own = as_known(member, [self.institution.card.name]) in ("", self.institution.card.name)
+            # To look up the institution's own name would need a session in turn.
+            async with reach(
+                self.institution, replace(consortium, resolver=None) if is_own else consortium, member, node
+            ) as client:
                 yield client
             return
-        founders = {one.name for one in self.consortium.genesis.members}
-        owner = member or min(self.consortium.member_keys, key=lambda name: name not in founders)
-        keypair = self.consortium.keypair(owner)
+        founders = {one.name for one in consortium.genesis.members}
+        owner = member or min(consortium.member_keys, key=lambda name: name not in founders)
+        keypair = consortium.keypair(owner)
+        owner = consortium.session_name(member) if member else owner
         names = [state.name for state in self.state.nodes]
         if node and node not in names:
             raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, names), code="unknown_node")
@@ -170,6 +223,24 @@ class Remote:
             keepers = [name for name, folder in folders.items() if load_config(folder).index]
             if keepers and asked not in keepers:
                 error.hint = f"Ask again with --node {' or --node '.join(keepers)}"
+
+
+def load_consortium(directory: Path) -> Consortium:
+    """Return a directory's keys, for commands that work offline. Only a name that is not a founder's needs a node."""
+    remote = cache(lambda: Remote(directory))
+    own = Institution.load(directory).card.name if is_institution(directory) else None
+
+    def names(text: str) -> Names:
+        try:
+            return remote().names_for(text)
+        except CannotConnect:
+            if own is None:
+                raise
+            return Names({own: account_named(own)})
+
+    return replace(
+        Consortium.load(directory), resolver=names, policy_keys=lambda account: remote().consortium.policy_keys(account)
+    )
 
 
 async def decimals_of(client: Client, assets: Iterable[bytes] | None) -> dict[bytes, int]:

@@ -24,11 +24,13 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import Final, TypeVar
 
 from p2pledger.cluster.consortium import node_directory, suggestion
+from p2pledger.cluster.directory import ClusterState
 from p2pledger.cluster.faults import Faults
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
@@ -217,10 +219,12 @@ def restore_at_rest(directory: Path, name: str) -> None:
     """Both for a cluster that does not run. DirectoryInUse if it does, InvalidInput if there is no such snapshot."""
     lock = DirectoryLock(directory, "a cluster that is put back")
     try:
-        world_of(directory, name)
+        _, world = world_of(directory, name)
         nodes = tuple(path.name for path in (directory / "nodes").iterdir())
         prepare(directory, nodes, name)
         put_back(directory, nodes, name)
+        if state := ClusterState.load(directory):
+            replace(state, ahead_ms=world.ahead_ms).save(directory)
     finally:
         lock.release()
 

@@ -91,6 +91,9 @@ async def _obey(cluster: Cluster, asked: dict[str, Any]) -> tuple[dict[str, Any]
                 await cluster.snapshot(node)
             case "restore":
                 await cluster.restore(node)
+            case "advance":
+                time_ms = await cluster.fast_forward(str(asked["when"]), timeout_s=float(asked["timeout_s"]))
+                return {"ok": True, "note": str(time_ms)}, False
             case "heal":
                 cluster.heal()
             case "down":

@@ -20,6 +20,7 @@ from p2pledger.api.ledger import Ledger, signed_by
 from p2pledger.api.names import rows_of_kind
 from p2pledger.api.queries import Questions
 from p2pledger.api.references import instruction_named
+from p2pledger.api.signing import policy_keys
 from p2pledger.cluster.remote import TableReader, table_rows
 from p2pledger.iso20022.identifiers import Identifiers, parties_by_lei
 from p2pledger.iso20022.inbox import Inbox, Message
@@ -172,7 +173,9 @@ class Gateway:
         raise Rejected("the ledger refused it", why=why, code=_CODES.get(outcome.code, "OTHR"))
 
     async def _signers(self, operations: Sequence[Operation], sender: str) -> tuple[bytes, list[Keypair]]:
-        keys = [key for name, key in self.keys.items() if sender in ("", name)]
+        account = self.names.find_account(sender) if sender else None
+        own = await policy_keys(self.client, account) if account else ()
+        keys = [key for name, key in self.keys.items() if sender in ("", name) or key.public_key in own]
         try:
             return await signed_by(self.client, operations, keys, self.names)
         except (InvalidInput, RequestFailed) as error:

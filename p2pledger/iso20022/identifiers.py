@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
@@ -45,10 +44,8 @@ class Identifiers:
         name = as_known(table.get(f"{issuer}/{text}") or table.get(text, text), known)
         if name not in known and name == text:
             name = as_known(translated(table, text) or translated({each: each for each in known}, text) or text, known)
-        if re.fullmatch("[0-9a-fA-F]{64}", name):
-            return bytes.fromhex(name)
-        if name in known:
-            return known[name]
+        if account := self.names.find_account(name):
+            return account
         if name == text and len(parties := self.leis.get(lei or text, ())) == 1:
             return parties[0]
         hint = meant(name, [*known, *table]) or f"Add it to [accounts] in {SETTINGS_FILE}"

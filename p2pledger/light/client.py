@@ -22,13 +22,17 @@ import trio
 from p2pledger.api.client import Client, RequestFailed
 from p2pledger.ledger.finality import Finality
 from p2pledger.ledger.holding_proof import ProvedHolding, holding_under, proved_owner, proved_row, rows_to_prove
-from p2pledger.ledger.tables import ValidatorsRow
+from p2pledger.ledger.market.conditions.lookalikes import Lookalike, NameKind
+from p2pledger.ledger.tables import Table, ValidatorsRow
 from p2pledger.ledger.validator_chain import ValidatorChain
 from p2pledger.light.fetch import fetch_finality, fetch_turns, in_time
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.market.lookalikes import skeleton_key
+from p2pledger.primitives.names import account_named
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import ProofsAnswer
 from p2pledger.storage.files import write_durably
 
@@ -85,6 +89,21 @@ class LightClient:
         """Return the height of the newest certified state and a row of it. The row is None if it is proved absent."""
         finality, [proof] = await self._proofs(client, [(table, key)])
         return finality.header.height - 1, proved_row(finality.header.parent_state_root, proof, (table, key))
+
+    async def account(self, client: Client, name: str) -> bytes:
+        """Return the account of a name: a founder's from the genesis, and a later party's with a proof.
+
+        64 hexadecimal digits are an account, unless they are quoted. An unknown name gives the account that a member
+        of that name would have.
+        """
+        founders = Names({member.name: member.account for member in self.validators.genesis.members})
+        if account := founders.find_account(name):
+            return account
+        place = Table.LOOKALIKES, skeleton_key(NameKind.PARTY, name)
+        finality, [proof] = await self._proofs(client, [place])
+        data = proved_row(finality.header.parent_state_root, proof, place)
+        row = None if data is None else Lookalike.decode(data)
+        return Names({row.text: row.owner} if row else {}).find_account(name) or account_named(name)
 
     async def holding(self, client: Client, account: bytes, asset: bytes) -> ProvedHolding:
         """Return an account's holding in the newest certified state. Raises InvalidInput ``unknown_holding``."""

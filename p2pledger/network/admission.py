@@ -11,15 +11,19 @@ stakes and members. The operator of a node is welcome there as a client, with th
 
 Votes admit further members, and *readers*: nodes that only observe. A member comes with a key of its present policy, or
 with one that the genesis gives it, until its account is recovered. An expelled member is welcome as a client alone.
+
+The nodes of a development cluster also admit registered parties as clients. The session's name says which party.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from itertools import chain, islice
 from typing import Final
 
 from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.ledger.market.conditions.membership import MemberRow, RecoveredRow, is_expelled, is_reader
 from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
 from p2pledger.primitives.chain.genesis import Genesis
@@ -42,7 +46,10 @@ class Admission:
         own_key: bytes,
         is_validator: Callable[[bytes], bool],
         state: Callable[[], Readable] | None = None,
+        *,
+        serves_parties: bool = False,
     ) -> None:
+        self._serves_parties = serves_parties
         self._profile = genesis.profile
         self._own_key = own_key
         self._is_validator = is_validator
@@ -97,6 +104,8 @@ class Admission:
             if role == CLIENT or not is_expelled(books, member):
                 return None
             refusal = "expelled", "an expelled member runs no node; it may connect as a client"
+        if self._serves_parties and role == CLIENT and _is_party_key(books, key, identity.name):
+            return None
         return refusal
 
     def _members_with(self, books: Books, key: bytes, name: str) -> Iterator[bytes]:
@@ -111,3 +120,10 @@ class Admission:
             account = books.account(member)
             if account is not None and any(key == held for held, _ in account.policy.keys):
                 yield member
+
+
+def _is_party_key(books: Books, key: bytes, name: str) -> bool:
+    """Return whether a key signs for the account that a session is named after, by its party's name or its digits."""
+    named = bytes.fromhex(name) if re.fullmatch("[0-9a-f]{64}", name) else owner_of(books, NameKind.PARTY, name)
+    account = None if named is None else books.account(named)
+    return account is not None and any(key == held for held, _ in account.policy.keys)

@@ -176,6 +176,7 @@ class Peer:
         routing: Routing | None = None,
         inline_us: int = 0,
         voted_view: int | None = None,
+        serves_parties: bool = False,
     ) -> None:
         """NodeStopped if the stored chain cannot be replayed. ``quorum`` and ``faults`` are for tests only.
 
@@ -199,7 +200,13 @@ class Peer:
         self._told: dict[bytes, None] = {}
         self._discovery = discovery
         self._beat_at_ms: int | None = None
-        self._admission = Admission(genesis, keypair.public_key, self.node.is_validator, lambda: self.final_version)
+        self._admission = Admission(
+            genesis,
+            keypair.public_key,
+            self.node.is_validator,
+            lambda: self.final_version,
+            serves_parties=serves_parties,
+        )
         self._reviewed: tuple[int, bytes, int] = (-1, b"", 0)
         """The final height, the root of table GOVERNANCE and the epoch, when the sessions were last looked at."""
         self._reading_rights: tuple[int | bytes, ...] = ()

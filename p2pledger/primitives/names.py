@@ -106,15 +106,15 @@ def object_id(code: int, creator: bytes, salt: bytes) -> bytes:
 
 
 def as_known(name: str, known: Collection[str]) -> str:
-    """The one of the known names that is this one in NFKC; the name itself where none is.
+    """Return the known name that equals this one in NFKC and without outer spaces, or else the name itself.
 
     An accent is one character on one keyboard and two on another, and Chinese keyboards write wide Latin letters. A
     name is kept as it was typed first.
     """
     if name in known:
         return name
-    plain = normalize("NFKC", name)
-    return next((one for one in known if normalize("NFKC", one) == plain), name)
+    plain = normalize("NFKC", name).strip()
+    return next((one for one in known if normalize("NFKC", one).strip() == plain), name)
 
 
 def suggestion(name: str, known: Sequence[str]) -> str:

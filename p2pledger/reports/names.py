@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from decimal import Decimal
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
 from p2pledger.ledger.tables import Account, Asset, Party
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import account_named, as_known, asset_text, suggestion
+from p2pledger.primitives.names import asset_text, suggestion
 from p2pledger.primitives.responses.identifiers import MIN_ACCOUNT_DIGITS, UNGUESSABLE_DIGITS
+from p2pledger.reports.known_names import names_of
 
 __all__ = ["amount_of", "find_assets", "find_party", "party_text"]
 
@@ -32,20 +33,14 @@ def find_party(books: Books, text: str) -> bytes:
 
     An account that is no party needs 16 digits, against guessing. InvalidInput ``unknown_account``, ``ambiguous``.
     """
-    found = set()
-    if re.fullmatch(f"[0-9a-fA-F]{{{MIN_ACCOUNT_DIGITS},64}}", text):
+    names = names_of(books)
+    if re.fullmatch(f"[0-9a-fA-F]{{{MIN_ACCOUNT_DIGITS},63}}", text):
         keys = (key for key, _ in books.rows(Account, bytes.fromhex(text[: len(text) // 2 * 2])))
         begun = (key for key in keys if key.hex().startswith(text.lower()))
-        found = {key for key in begun if len(text) >= UNGUESSABLE_DIGITS or party_named(books, key)}
-    for account in (account_named(text), owner_of(books, NameKind.PARTY, text)):
-        if account and (party := party_named(books, account)) and as_known(text, [party.name]) == party.name:
-            found.add(account)
-            break
-    if len(found) > 1 and len(text) < 64:
-        why = ", ".join(sorted(map(bytes.hex, found)))
-        raise InvalidInput(f"{text} names several accounts", why=why, hint="Give all digits", code="ambiguous")
-    if found:
-        return found.pop() if len(found) == 1 else bytes.fromhex(text)
+        found = tuple(key for key in begun if len(text) >= UNGUESSABLE_DIGITS or party_named(books, key))
+        names = replace(names, prefixes={text.lower(): found})
+    if (account := names.find_account(text)) and books.account(account) is not None:
+        return account
     hint = suggestion(text, [party.name for _, party in books.rows(Party)])
     raise InvalidInput(f"there is no party {text!r}", hint=hint, code="unknown_account")
 

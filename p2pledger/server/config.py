@@ -80,6 +80,8 @@ _CEILINGS: Final = {
 _STORAGE: Final = ("from_snapshot", "max_snapshot_mib", "keep_blocks", "index_keep_days")
 _OPTIONAL: Final = (*_STORAGE, "address", "region", "read_only", "metrics", *_CEILINGS)
 """Settings that are written only where they are not the default, since an earlier release does not know them."""
+SERVE_PARTIES_FILE: Final = "serve-parties"
+"""An empty file. It is not a setting because earlier releases refuse a configuration with unknown ones."""
 _LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 
 
@@ -155,6 +157,11 @@ class ServerConfig:
     """The index keeps the history of at least this many days and prunes older history; 0 keeps all."""
     max_sessions_per_address: int = 256
     """The most inbound sessions from one address: 1 to 1,024. The node's own machine is exempt."""
+
+    @property
+    def serves_parties(self) -> bool:
+        """Whether registered parties may connect as clients without being members, as in a development cluster."""
+        return (self.directory / SERVE_PARTIES_FILE).exists()
 
     def check(self) -> ServerConfig:
         """Raise BadConfiguration, naming the invalid setting."""

@@ -384,6 +384,7 @@ async def _opened(
                 degree=config.degree,
                 inline_us=INLINE_US,
                 voted_view=store.voted_view(),
+                serves_parties=config.serves_parties,
                 discovery=None if addresses is None else addresses.discovery,
             )
 

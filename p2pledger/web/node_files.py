@@ -89,16 +89,22 @@ class Shelf:
         if token is not None and token.until_ms <= time.time_ns() // 1_000_000:
             raise InvalidInput("the token has expired", hint=hint, code="late_token")
         key, name = (NO_KEY, "") if token is None else (token.key, token.name)
-        if self._members_only and not is_for_all and not self._admits(past, key):
+        if self._members_only and not is_for_all and not self._admits(past, key, name):
             raise InvalidInput("only members of the network may read here", hint=hint, code="no_member")
         return Look(past, height, until_s=time.monotonic() + ANSWER_S, config=self.config, key=key, session=name)
 
-    def _admits(self, past: Past, key: bytes) -> bool:
+    def _admits(self, past: Past, key: bytes, name: str) -> bool:
         def is_validator(key: bytes) -> bool:
             return validators_in_force(past.index.at(past.index.height), U64_MAX).signer_of(key) is not None
 
-        admission = Admission(self._genesis, self._node_key, is_validator, lambda: past.index.at(past.index.height))
-        return admission.judge(Identity(key, CLIENT, "")) is None
+        admission = Admission(
+            self._genesis,
+            self._node_key,
+            is_validator,
+            lambda: past.index.at(past.index.height),
+            serves_parties=self.config.serves_parties,
+        )
+        return admission.judge(Identity(key, CLIENT, name)) is None
 
     def close(self) -> None:
         with self._taking:

@@ -30,10 +30,10 @@ from p2pledger.primitives.notation.operations import value_of
 from p2pledger.primitives.responses.pages import joined
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.forms import AssetName, Field
+from p2pledger.reports.known_names import names_of
 from p2pledger.server.config import ServerConfig
 from p2pledger.server.index.past import Past
 from p2pledger.storage.index_reader import PastState
-from p2pledger.web.names import names_of
 
 __all__ = ["ANSWER_S", "NO_KEY", "Look", "TooLong", "refusals"]
 

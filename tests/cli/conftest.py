@@ -49,7 +49,7 @@ def p2pledger_process() -> Command:
 
 
 @contextmanager
-def _cluster(directory: Path, *more: str) -> Iterator[tuple[str, str]]:
+def running_cluster(directory: Path, *more: str) -> Iterator[tuple[str, str]]:
     """A running cluster of two validators with the sample assets; as options of a command."""
     from p2pledger.cli.app import app
 
@@ -70,19 +70,19 @@ def _cluster(directory: Path, *more: str) -> Iterator[tuple[str, str]]:
 @pytest.fixture(scope="session")
 def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str]]:
     """A cluster that many tests share: its blocks may be many."""
-    with _cluster(tmp_path_factory.mktemp("shared") / "cluster") as options:
+    with running_cluster(tmp_path_factory.mktemp("shared") / "cluster") as options:
         yield options
 
 
 @pytest.fixture
 def young_place(tmp_path: Path) -> Iterator[tuple[str, str]]:
     """A cluster of this test's own, in its first epoch."""
-    with _cluster(tmp_path / "cluster") as options:
+    with running_cluster(tmp_path / "cluster") as options:
         yield options
 
 
 @pytest.fixture
 def indexed_place(tmp_path: Path) -> Iterator[tuple[str, str]]:
     """The same with an index."""
-    with _cluster(tmp_path / "cluster", "--index") as options:
+    with running_cluster(tmp_path / "cluster", "--index") as options:
         yield options

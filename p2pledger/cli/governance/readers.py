@@ -134,8 +134,7 @@ async def _keepers_here(remote: Remote, node: str) -> list[str]:
 
     async with remote.connect(node=node) as client:
         keepers = (await client.readers()).statement.keepers
-    here = remote.key_names()
-    found = [here[line.account] for line in keepers if line.account in here]
+    found = [name for line in keepers if (name := remote.signer_for(line.account))]
     if not found:
         why = f"registers are kept by {', '.join(line.name for line in keepers)}"
         raise InvalidInput("no keeper's key is here", where=str(remote.directory / "keys"), why=why, code="no_key")

@@ -368,10 +368,7 @@ def _show(
     for fault in state.faults if running else ():
         say(f"fault in force: {fault}")
     if running and state.ahead_ms:
-        say(
-            f"the clocks of the nodes are {_span(state.ahead_ms)} ahead of this machine's: the ledger has come so far, "
-            "and goes on from there"
-        )
+        say(f"the clocks of the nodes are {_span(state.ahead_ms)} ahead of this machine's")
 
 
 def _span(span_ms: int) -> str:
@@ -501,6 +498,51 @@ def restart(node: NodeArgument, directory: DirectoryOption = DEFAULT_DIRECTORY, 
     Where too few of the others run for that, it returns as soon as the node runs, and names those that are missing.
     """
     ask(directory, "restart", node, as_json)
+
+
+@app.command()
+@command
+def advance(
+    when: Annotated[str, typer.Argument(help="A duration such as 90m or 1d12h, a date (00:00 UTC), or a time.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    timeout: Annotated[
+        float, typer.Option("--timeout", min=0.1, max=86_400, help="Seconds to wait for the tasks.")
+    ] = 120.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Move the clocks forward, and run the tasks that fall due.
+
+    Settlements, coupons and expiries run at their due times. The clocks stay ahead after a restart; only restoring a
+    snapshot moves them back.
+
+    \b
+    Examples: p2pledger cluster advance 2d
+              p2pledger cluster advance 2030-03-04T17:00+08:00
+    """
+    from functools import partial
+
+    import trio
+
+    from p2pledger.cluster.consortium import load_genesis
+    from p2pledger.cluster.control import request, running_state
+    from p2pledger.cluster.directory import is_institution
+    from p2pledger.primitives.errors import BadConfiguration
+    from p2pledger.primitives.text.dates import time_text
+
+    if is_institution(directory):
+        what = "only the clocks of a development cluster can be advanced"
+        raise BadConfiguration(what, where=str(directory), why="this is an institution", code="no_cluster")
+    load_genesis(directory)
+    details = {"when": when[:200], "timeout_s": timeout}
+    time_ms = int(trio.run(partial(request, directory, "advance", timeout_s=timeout + 30, details=details)))
+    ahead_ms = running_state(directory).ahead_ms
+    if as_json:
+        emit(
+            "p2pledger.cluster.advance/1", {"time": time_text(time_ms), "time_ms": time_ms, "clocks_ahead_ms": ahead_ms}
+        )
+    else:
+        print(time_text(time_ms))
+        say(f"the clocks are {_span(ahead_ms)} ahead of this machine's, and all tasks that fell due have run")
 
 
 def ask(directory: Path, do: str, node: str, as_json: bool, **details: object) -> None:

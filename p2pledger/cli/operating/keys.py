@@ -16,38 +16,41 @@ if TYPE_CHECKING:
 app = typer.Typer(help="Make, protect and show key files.", no_args_is_help=True)
 
 KeyArgument = Annotated[Path, typer.Argument(help="A member's key file, or the node.key of a node.")]
+NewKeyArgument = Annotated[Path, typer.Argument(help="The key file to create, or with --name a folder for it.")]
+NameOption = Annotated[str, typer.Option("--name", help="The key's name; by default the file's.")]
 
 
 @app.command()
 @command
 def new(
-    path: Annotated[Path, typer.Argument(help="The key file to write; it must not exist.")],
-    name: Annotated[str, typer.Option("--name", help="Whose key it is; the file's name if not given.")] = "",
-    seed: Annotated[int | None, typer.Option("--seed", help="Make a DEV KEY that anybody can compute.")] = None,
+    path: NewKeyArgument,
+    name: NameOption = "",
+    seed: Annotated[int | None, typer.Option("--seed", help="Derive a DEV KEY, which anybody can compute.")] = None,
     as_json: JsonOption = False,
-    encrypted: Annotated[bool, typer.Option("--encrypt", help="Protect it by a passphrase.")] = False,
+    encrypted: Annotated[bool, typer.Option("--encrypt", help="Protect it with a passphrase.")] = False,
 ) -> None:
-    """Make a key file, readable by its owner only.
+    """Create a key file, readable by its owner only.
+
+    A key is not an account. The command prints how to open one for it.
 
     \b
-    Example: p2pledger keys new alice.json
+    Examples: p2pledger keys new alice.json
+              p2pledger keys new p2pledger-cluster/keys --name "Smith / Jones"
     """
     import os
 
     from p2pledger.cluster.keyfiles import KeyFile, development_keypair
     from p2pledger.primitives.keys import Keypair
-    from p2pledger.primitives.names import account_named
     from p2pledger.signers.passphrases import for_new_key
 
-    owner = name or path.stem
-    account_named(owner)  # refuses what is no text, before anything is written
+    path, owner = _destination(path, name)
     if seed is None:
         keypair = Keypair.from_seed(os.urandom(32))
     else:
         keypair = development_keypair(seed, "member", owner)
         say(f"DEV KEY from seed {seed}: anybody can compute it. Never use it for anything of value.")
     KeyFile(owner, keypair).save(path, for_new_key(path) if encrypted else None)
-    _show(KeyFile.load(path), path, as_json)
+    _show_new(KeyFile.load(path), path, as_json)
 
 
 @app.command()
@@ -97,10 +100,10 @@ def decrypt(path: KeyArgument, as_json: JsonOption = False) -> None:
 @app.command()
 @command
 def external(
-    path: Annotated[Path, typer.Argument(help="The key file to write; it must not exist.")],
+    path: NewKeyArgument,
     program: Annotated[list[str], typer.Argument(metavar="COMMAND", help="The signer and its arguments, after --.")],
-    name: Annotated[str, typer.Option("--name", help="Whose key it is; the file's name if not given.")] = "",
-    timeout: Annotated[float, typer.Option("--timeout", help="Seconds that it may take for an answer.")] = 30.0,
+    name: NameOption = "",
+    timeout: Annotated[float, typer.Option("--timeout", help="Seconds to wait for a signature.")] = 30.0,
     as_json: JsonOption = False,
 ) -> None:
     """Create a key file for an external signer.
@@ -111,13 +114,12 @@ def external(
     Example: p2pledger keys external alice.json -- python -m p2pledger.signers.example secret.json
     """
     from p2pledger.cluster.keyfiles import KeyFile
-    from p2pledger.primitives.names import account_named
     from p2pledger.signers.external import ExternalSigner
 
-    account_named(name or path.stem)
-    key = KeyFile(name or path.stem, ExternalSigner(program, timeout_s=timeout))
+    path, owner = _destination(path, name)
+    key = KeyFile(owner, ExternalSigner(program, timeout_s=timeout))
     key.save(path)
-    _show(key, path, as_json)
+    _show_new(key, path, as_json)
 
 
 @app.command()
@@ -147,6 +149,25 @@ def show(
     _show(KeyFile.load(path), path, as_json)
 
 
+def _destination(path: Path, name: str) -> tuple[Path, str]:
+    """Return the file and the name of a new key."""
+    from p2pledger.cluster.keyfiles import key_path
+    from p2pledger.primitives.names import account_named
+
+    account_named(name or path.stem)  # Refuses an invalid text before anything is written.
+    return key_path(path, name) if name and path.is_dir() else path, name or path.stem
+
+
+def _show_new(key: KeyFile, path: Path, as_json: bool) -> None:
+    from shlex import quote
+
+    _show(key, path, as_json)
+    if not as_json:
+        say("The key has no account yet. A member opens one, and registers it under a name:")
+        say(f"  p2pledger account open --opener MEMBER --policy '1 of {key.keypair.public_key.hex()}'")
+        say(f"  p2pledger party register --sponsor MEMBER --party ACCOUNT --name {quote(key.name)} ...")
+
+
 def _protection(key: KeyFile) -> str:
     from p2pledger.signers.encrypted import EncryptedKey
 
@@ -156,10 +177,11 @@ def _protection(key: KeyFile) -> str:
 def _show(key: KeyFile, path: Path, as_json: bool) -> None:
     from p2pledger.primitives.names import account_named
 
-    name, public_key, account = key.name, key.keypair.public_key.hex(), account_named(key.name).hex()
+    name, public_key = key.name, key.keypair.public_key.hex()
     if as_json:
+        account = account_named(name).hex()  # A released field. The account exists only for a member of this name.
         told = {"name": name, "public_key": public_key, "account": account, "path": str(path)}
         emit("p2pledger.keys/1", {**told, "protection": _protection(key)})
     else:
-        print(f"name        {name}\npublic key  {public_key}\naccount     {account}\nfile        {path}")
+        print(f"name        {name}\npublic key  {public_key}\nfile        {path}")
         print(f"protection  {_protection(key)}")

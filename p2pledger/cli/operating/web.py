@@ -101,14 +101,12 @@ def token(
     """
     import time
 
-    from p2pledger.cluster.consortium import Consortium
-    from p2pledger.primitives.names import account_named
+    from p2pledger.cluster.remote import load_consortium
     from p2pledger.web.launcher import folder_of
     from p2pledger.web.tokens import Token
 
-    consortium = Consortium.load(directory)
-    keypair = consortium.keypair(who)
-    name = who if len(who.encode()) <= 64 else account_named(who).hex()
+    consortium = load_consortium(directory)
+    keypair, name = consortium.keypair(who), consortium.session_name(who)
     until_ms = time.time_ns() // 1_000_000 + 60_000 * minutes
     asked = node or folder_of(directory).name
     made = Token(consortium.genesis.network_id, keypair.public_key, name, asked, until_ms)

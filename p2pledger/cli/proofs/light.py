@@ -17,6 +17,7 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 
 if TYPE_CHECKING:
     from p2pledger.api.client import Client
+    from p2pledger.ledger.holding_proof import ProvedHolding
     from p2pledger.light.client import LightClient
     from p2pledger.primitives.chain.blocks import Header
     from p2pledger.primitives.chain.genesis import Genesis
@@ -75,7 +76,7 @@ def header(
 @app.command()
 @command
 def holding(
-    who: Annotated[str, typer.Argument(metavar="WHO", help="A member's name, or an account in hexadecimal.")],
+    who: Annotated[str, typer.Argument(metavar="WHO", help="A party's name, or an account in hexadecimal.")],
     asset: Annotated[str, typer.Argument(help="Such as CNE100000007@CSDC.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -89,21 +90,21 @@ def holding(
     \b
     Example: p2pledger proof light holding broker-1 CNE100000007@CSDC
     """
-    from p2pledger.primitives.names import account_named, asset_id
+    from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.text.dates import time_text
 
-    # The node is not asked for the account of a name: it could answer with a richer one.
-    account, named = bytes.fromhex(who) if re.fullmatch("[0-9a-fA-F]{64}", who) else account_named(who), asset_id(asset)
-    try:
-        _, found = _run(
-            lambda light, client: light.holding(client, account, named), directory, node, genesis, key, state
-        )
-    except InvalidInput as error:
-        if account.hex() in error.what:
-            error.hint = (
-                f"Check the spelling of {who!r}. For a party that is no member, give its account in hexadecimal"
-            )
-        raise
+    named = asset_id(asset)
+
+    async def prove(light: LightClient, client: Client) -> ProvedHolding:
+        account = await light.account(client, who)
+        try:
+            return await light.holding(client, account, named)
+        except InvalidInput as error:
+            if account.hex() in error.what:
+                error.hint = f"Check the spelling of {who!r}"
+            raise
+
+    _, found = _run(prove, directory, node, genesis, key, state)
     time_ms = found.finality.header.time_ms
     if as_json:
         emit("p2pledger.light.holding/1", {**holding_values(found), "time_ms": time_ms})

@@ -71,7 +71,8 @@ def selected(
 
     ``is_followed``: the caller goes on as blocks come, so the node need not be current now.
     """
-    from p2pledger.cluster.consortium import Consortium, load_genesis
+    from p2pledger.cluster.consortium import load_genesis
+    from p2pledger.cluster.remote import load_consortium
     from p2pledger.data.source import Selection, Source
     from p2pledger.ledger.books import Books
     from p2pledger.primitives.responses.freshness import Staleness
@@ -81,7 +82,7 @@ def selected(
 
     load_genesis(directory)  # It says best that there is no cluster.
     folder = folder_of(directory, node)
-    key = Consortium.load(directory).keypair(reader).public_key if reader else b""
+    key = load_consortium(directory).keypair(reader).public_key if reader else b""
     with closing(Past.wait_beside(folder, _PATIENCE_S)) as past:
         is_of_the_present = not is_followed and not ends_earlier(past, last)
         if is_of_the_present:

@@ -8,11 +8,15 @@ from typing import TYPE_CHECKING
 from p2pledger.cli.output import arguments, say
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from p2pledger.api.client import Client
+    from p2pledger.api.drafts import Draft
     from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.notation.operations import Names
 
-__all__ = ["account_named_by", "known_names", "members_of"]
+__all__ = ["account_named_by", "keys_named", "known_names", "members_of"]
 
 
 def members_of(remote: Remote) -> Mapping[str, bytes]:
@@ -24,16 +28,18 @@ async def known_names(
     client: Client, remote: Remote, operation: str = "", texts: Mapping[str, str] | None = None
 ) -> Names:
     """Return the resolver for all parties, nodes and assets."""
+    from dataclasses import replace
+
     from p2pledger.api.ledger import all_names
     from p2pledger.api.references import with_accounts
-    from p2pledger.primitives.notation.operations import Names, assets_named
+    from p2pledger.primitives.notation.operations import assets_named
 
-    names = remote.with_own_node(await all_names(client))
+    names = remote.names = remote.with_local_names(await all_names(client))
     accounts, decimals = {**members_of(remote), **names.accounts}, names.decimals  # A founder's first name is shown.
     if operation and texts is not None:
         # An asset that does not exist has no decimals: its amounts are smallest units, and the ledger will refuse it.
         decimals = {**dict.fromkeys(assets_named(operation, texts), 0), **decimals}
-    return await with_accounts(client, Names(accounts, decimals, say, nodes=names.nodes), arguments())
+    return await with_accounts(client, replace(names, accounts=accounts, decimals=decimals, say=say), arguments())
 
 
 def account_named_by(names: Names, who: str) -> bytes:
@@ -43,3 +49,20 @@ def account_named_by(names: Names, who: str) -> bytes:
 
     account: bytes = value_of(Account("account"), who, names)
     return account
+
+
+def keys_named(draft: Draft, who: str, directory: Path) -> list[Keypair]:
+    """Return the key file of this name, or else the local keys that the draft needs from this party. Needs no node."""
+    from p2pledger.cluster.keyfiles import KeyFile, key_path, load_keys
+    from p2pledger.primitives.errors import BadConfiguration
+    from p2pledger.primitives.names import as_known
+
+    if (path := key_path(directory / "keys", who)).exists():
+        return [KeyFile.load(path).keypair]
+    keys = load_keys(directory)
+    if (name := as_known(who, keys)) in keys:
+        return [keys[name]]
+    policy = draft.asked.get(draft.names.find_account(who) or b"")
+    if found := [key for key in keys.values() if policy and key.public_key in dict(policy.keys)]:
+        return found
+    raise BadConfiguration("there is no such key file", where=str(path), code="no_key")

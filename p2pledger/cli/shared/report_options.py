@@ -57,7 +57,8 @@ class Source:
 @contextmanager
 def opened(directory: Path, node: str, member: str, first: str, last: str) -> Iterator[Source]:
     """The files of a node with an index, running or not, as a member may read them, or as the node's operator."""
-    from p2pledger.cluster.consortium import Consortium, load_genesis
+    from p2pledger.cluster.consortium import load_genesis
+    from p2pledger.cluster.remote import load_consortium
     from p2pledger.reports.period import period_of, reading_at
     from p2pledger.server.config import load_keypair
     from p2pledger.server.index.past import Past
@@ -65,7 +66,7 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
 
     load_genesis(directory)  # Its error says that there is no cluster.
     folder = folder_of(directory, node)
-    keypair = Consortium.load(directory).keypair(member) if member else load_keypair(folder)
+    keypair = load_consortium(directory).keypair(member) if member else load_keypair(folder)
     with closing(Past.wait_beside(folder, _PATIENCE_S)) as past:
         if not ends_earlier(past, last):
             check_current(folder, past)

@@ -196,10 +196,9 @@ def send(
         tell_draft(trio.run(leave, draft), draft, as_json=as_json)
         return
 
-    keypairs = [remote.consortium.keypair(name) for name in signers]
-
     async def run() -> Ending:
         async with remote.connect(remote.if_here(signers[0]), node) as client:
+            keypairs = await remote.keypairs(client, signers)
             todo = operations(await decimals_of(client, assets))
             transaction = await client.draft(todo, remote.consortium.account(signers[0]), max_fee=max_fee)
             return await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout_s)

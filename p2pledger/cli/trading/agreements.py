@@ -132,6 +132,8 @@ def service(
     \b
     Example: p2pledger contract service bond.json --asset CND100000017@CSDC --by CCDC --per 100
     """
+    import json
+
     fields = {
         "by": by,
         "asset": asset,
@@ -139,7 +141,7 @@ def service(
         "terms": _terms_in(file).encode().hex(),
         "record_days": str(record_days),
         "rounding": rounding,
-        "publishers": ",".join(publishers or ()),
+        "publishers": json.dumps(publishers or []),
         "greatest_age": str(greatest_age),
     }
     send_operation("service-bond", fields, None, directory, node, simulate, timeout, max_fee, as_json, draft)

@@ -71,6 +71,7 @@ def sign(
               p2pledger draft sign ID broker-2
     """
     from p2pledger.api.drafts import require_shown
+    from p2pledger.cli.shared.names import keys_named
     from p2pledger.cluster.keyfiles import KeyFile
     from p2pledger.primitives.errors import InvalidInput
 
@@ -81,12 +82,12 @@ def sign(
         raise InvalidInput("--draft is for drafts on the ledger", hint="A file is signed in place", code="usage")
     draft = _known(file, directory, node)
     require_shown(draft)
-    files = [*(directory / "keys" / f"{name}.json" for name in who or ()), *(key or ())]
-    if not files:
+    if not who and not key:
         missing = ", ".join(draft.missing) or "nobody"
         hint = "Name a member, or a key file with --key"
         raise InvalidInput("it is not clear who signs", why=f"missing: {missing}", hint=hint, code="usage")
-    draft.sign(*[KeyFile.load(each).keypair for each in files]).save(file)
+    named = [keypair for name in who or () for keypair in keys_named(draft, name, directory)]
+    draft.sign(*named, *[KeyFile.load(each).keypair for each in key or ()]).save(file)
     tell_draft(draft, file, as_json=as_json)
 
 

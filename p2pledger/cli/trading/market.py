@@ -227,9 +227,7 @@ async def _signing(
 
     keys = remote.consortium.member_keys
     if sign:
-        return names.accounts.get(sign[0], b"") or remote.consortium.account(sign[0]), [
-            remote.consortium.keypair(name) for name in sign
-        ]
+        return remote.consortium.account(sign[0]), await remote.keypairs(client, sign)
     try:
         return await signed_by(client, (operation,), keys.values(), names)
     except InvalidInput as error:

@@ -63,11 +63,11 @@ class _Mailbox:
 
 @contextmanager
 def _mailbox(directory: Path, member: str) -> Iterator[_Mailbox]:
-    from p2pledger.cluster.consortium import Consortium
+    from p2pledger.cluster.remote import load_consortium
     from p2pledger.iso20022.inbox import Inbox
     from p2pledger.primitives.names import as_known
 
-    consortium = Consortium.load(directory)
+    consortium = load_consortium(directory)
     member, account = as_known(member, consortium.member_keys), consortium.account(member) if member else b""
     with closing(Inbox(directory, consortium.genesis.network_id)) as inbox:
         yield _Mailbox(inbox, member, account)
@@ -122,8 +122,11 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
 
     async def run() -> None:
         settings, remote = Settings.load(directory), Remote(directory)
-        keys = {name: key for name, key in remote.consortium.member_keys.items() if box.member in ("", name)}
-        async with remote.connect(box.member, node) as client:
+        keys = remote.consortium.member_keys
+        async with remote.connect(remote.if_here(box.member), node) as client:
+            if box.member:
+                own = await remote.keypairs(client, [box.member])
+                keys = {name: key for name, key in keys.items() if key in own}
             gateway = await Gateway.open(client, box.inbox, settings, keys)
             for number in numbers:
                 done.append(await gateway.process(number))

@@ -193,7 +193,7 @@ def _session(
     keypairs = [*here.values(), *(KeyFile.load(each).keypair for each in key or ())]
 
     async def run() -> _T:
-        async with remote.connect(who if who in here and not key else "", node) as client:
+        async with remote.connect("" if key else remote.if_here(who), node) as client:
             return await work(PostedDrafts(client, keypairs, await known_names(client, remote), timeout_s))
 
     return trio.run(run)

@@ -164,8 +164,8 @@ def finality(
             return await keeper_of(client, named), await issuer_of(client, named)
 
     keeper, issuer = trio.run(ask)
-    here = remote.key_names()
-    signers = [here.get(issuer or keeper) or here.get(keeper) or remote.names.name_of(issuer or keeper) or keeper.hex()]
+    first = issuer or keeper
+    signers = [remote.signer_for(first) or remote.signer_for(keeper) or remote.names.name_of(first) or first.hex()]
     send(remote, signers, [named], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json, draft)
 
 

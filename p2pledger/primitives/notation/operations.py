@@ -9,13 +9,14 @@ The command line, scenario files and views all use this module, so that a value 
     day            2026-03-02               time        2026-03-02T10:00:00+08:00
     time of day    09:00                    weekday     sat             offset from UTC           +08:00
     identifiers, hashes, keys, signatures, bytes                        hexadecimal digits
-    policy         2 of KEY, KEY:3 version 4 (weights and versions of 1 may be left out)
+    policy         2 of KEY, KEY:3 version 4 (weights and versions of 1 may be left out; KEY may name a key file)
     operation      its name, such as set_hold
 
 A list is a list, or a text whose items are separated by commas (records: by semicolons). A record is a table of its
 fields, a list of them in order, or a text: `giver=alice,taker=bob,...` or `alice,bob,...`. Records of days and times
 alone are written as such, with blanks inside them and commas between them: `2026-12-24 12:30, 2026-12-31 12:30`; what
-has a default may be missing at their end. Lists and tables may be JSON. Where a list has to ascend, it is put in order.
+has a default may be missing at their end. A name in double quotes stays whole. Lists and tables may be JSON.
+Where a list has to ascend, it is put in order.
 What comes from a program may be an integer (of smallest units, milliseconds, days since 1970-01-01), bytes, or true and
 false. Where people may have meant another thing by such a number, ``Names.say`` reports how it was read.
 
@@ -26,6 +27,7 @@ ask for one. Every error is an InvalidInput that names the field.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from p2pledger.primitives.chain.transactions import Stake
@@ -33,6 +35,7 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import isin_is_valid
 from p2pledger.primitives.notation.descriptions import Plain, defaults_of, expected, is_of_times, meant, wrong
+from p2pledger.primitives.notation.quoting import quote_names, split
 from p2pledger.primitives.notation.values import NAMES, Names, field_text, field_value, operation_kind, written
 from p2pledger.primitives.schema.forms import (
     Amount,
@@ -117,13 +120,14 @@ def assets_named(name: str, fields: Mapping[str, Plain]) -> set[bytes]:
 
     for field in operation_kind(name).form:
         if field.name in fields:
-            gather(field, fields[field.name])
+            with suppress(InvalidInput):  # ``operation_of`` knows the names, and reports the fault if there is one.
+                gather(field, fields[field.name])
     return found
 
 
 def value_of(field: Field, plain: Plain, names: Names, *, asset: bytes = b"") -> Any:
     """The value of one field. ``asset``: in whose decimals an amount is written; without it, in smallest units."""
-    return _value(field, plain, names, b"", asset)
+    return _value_or_quoted(field, plain, names, b"", asset)
 
 
 def _built(kind: type[Any], form: Form, given: Mapping[str, Plain], names: Names, salt: bytes, around: bytes) -> Any:
@@ -153,7 +157,7 @@ def _values(
     for field in sorted(form, key=lambda field: isinstance(field, Amount) - isinstance(field, AssetName)):
         if field.name in given:
             asset = _asset_beside(form, field, values) or around
-            values[field.name] = _value(field, given[field.name], names, salt, asset)
+            values[field.name] = _value_or_quoted(field, given[field.name], names, salt, asset)
     return values
 
 
@@ -181,6 +185,27 @@ def _absent(field: Field) -> Any:
     if isinstance(field, Text | ListOf | Blob) and field.least == 0:
         return "" if isinstance(field, Text) else b"" if isinstance(field, Blob) else ()
     raise InvalidInput(f"field {field.name} is missing", hint=f"It is {expected(field)}", code="missing_field")
+
+
+def _value_or_quoted(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) -> Any:
+    """Parse a field. If it makes no sense as written, try again with the known names in it quoted.
+
+    The order matters: nobody can change the meaning of a valid text by registering a name with separators.
+    """
+    try:
+        return _value(field, plain, names, salt, asset)
+    except InvalidInput:
+        if not isinstance(field, ListOf | Record | Row):
+            raise
+        if isinstance(plain, str):
+            again: Plain = quote_names(plain, names.accounts)
+        elif isinstance(plain, list) and isinstance(field, ListOf) and isinstance(field.item, Record | Row):
+            again = [quote_names(item, names.accounts) if isinstance(item, str) else item for item in plain]
+        else:
+            raise
+        if again == plain:
+            raise
+    return _value(field, again, names, salt, asset)
 
 
 def _value(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) -> Any:
@@ -215,7 +240,7 @@ def _items(field: ListOf, plain: Plain) -> Sequence[Plain]:
             apart = ";" if isinstance(field.item, Record | Row) else ","
             if is_of_times(field.item) and all(" " in part.strip() for part in plain.split(",")):
                 apart = "," if ";" not in plain else ";"
-            plain = [part.strip() for part in plain.split(apart)] if plain.strip() else []
+            plain = split(plain, apart) if plain.strip() else []
     if not isinstance(plain, Sequence) or isinstance(plain, bytes | str):
         raise wrong(field, plain)
     return plain
@@ -227,8 +252,8 @@ def _table(name: str, form: Form, plain: Plain) -> Mapping[str, Plain]:
         if plain.lstrip().startswith(("{", "[")):
             plain = _json(name, plain)
         else:
-            plain = [part.strip() for part in plain.split(",")]
-            if all("=" in part for part in plain):
+            plain = split(plain, ",")
+            if all("=" in part.partition('"')[0] for part in plain):
                 plain = dict(part.split("=", 1) for part in plain)
     if isinstance(plain, Mapping):
         return plain

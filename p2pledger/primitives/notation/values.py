@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from p2pledger.primitives.names import (
     suggestion,
 )
 from p2pledger.primitives.notation.descriptions import Plain, expected, meant, wrong
+from p2pledger.primitives.notation.quoting import quoted, split, unquoted
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import (
     Account,
@@ -75,49 +76,72 @@ _UNSEEN: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
 _UNITS: Final = " units"
 _MOST_DIGITS: Final = 30
 """Characters of a number, with all that parts its thousands."""
-_POLICY: Final = re.compile(r"(\d+) of ([0-9a-f:, ]+?)(?: version (\d+))?", re.ASCII)
+_POLICY: Final = re.compile(r"(\d{1,20}) of (.+?)(?: version (\d{1,20}))?", re.ASCII | re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """Resolves names and finds them again: of parties, of nodes, and the decimals of assets.
+    """Resolves the names of parties, nodes and keys in both directions, and knows the decimals of assets.
 
-    The account of a node's key, which earns its fees and rewards, is called ``node NAME``.
+    The account of a node's key, which earns its fees and rewards, is called ``node NAME``. A party cannot capture that
+    spelling or an account's hexadecimal digits by registering them as its name: it is then written in double quotes.
     """
 
     accounts: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
     decimals: Mapping[bytes, int] = dataclasses.field(default_factory=dict)
     say: Say = dataclasses.field(default=silent, repr=False, compare=False)
-    """Hears what a value was taken for that may have been meant otherwise."""
+    """Receives a note on how an ambiguous value was read."""
     nodes: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
     """Names by node key. The last key of a name is its present one."""
     prefixes: Mapping[str, tuple[bytes, ...]] = dataclasses.field(default_factory=dict, kw_only=True)
     """The accounts that begin with some digits, as far as these were looked up (``api/references.py``)."""
+    keys: Mapping[str, bytes] = dataclasses.field(default_factory=dict, kw_only=True)
+    """The public keys of the local key files, by the names in the files."""
+    imitated: Collection[bytes] = dataclasses.field(default=(), kw_only=True)
+    """The accounts whose hexadecimal digits are also the name of a party."""
 
     def name_of(self, account: bytes) -> str | None:
-        """Return the name of a party, or of a node's account."""
-        return self.party_name(account) or next(
-            (f"node {name}" for key, name in self.nodes.items() if account_of_key(key) == account), None
-        )
+        """Return the name of a party or of a node's account, as ``find_account`` reads it back."""
+        if name := self.party_name(account):
+            return name if self._reserved(name.strip()) in (None, account) else quoted(name)
+        return next((f"node {name}" for key, name in self.nodes.items() if account_of_key(key) == account), None)
 
     def party_name(self, account: bytes) -> str | None:
         return next((name for name, held in self.accounts.items() if held == account), None)
 
     def find_account(self, text: str) -> bytes | None:
-        """Return the account of ``node NAME``, a party, 64 hexadecimal digits, a member's first name, or a node."""
+        """Return the account of ``node NAME``, 64 hexadecimal digits, a party, a member's first name, or a node."""
         name = text.strip()
         if begun := self.prefixes.get(name.lower()):
             # A party may have named itself after the digits of another's account.
             return _only(name, "accounts", {*begun, self.accounts.get(as_known(name, self.accounts), begun[0])})
-        if name.startswith("node ") and (key := self.find_node(name[5:])):
-            return account_of_key(key)
-        if (known := as_known(name, self.accounts)) in self.accounts:
-            return self.accounts[known]
+        if account := self._reserved(name):
+            return account
         if _HEX_32.fullmatch(name):
-            return bytes.fromhex(name)
+            return self.accounts.get(text) or bytes.fromhex(name)
+        if (known := _spelled(text, self.accounts)) is not None:
+            return self.accounts[known]
         if name.isprintable() and self.party_name(account_named(name)) is not None:
             return account_named(name)
         return account_of_key(key) if (key := self.find_node(name)) else None
+
+    def _reserved(self, name: str) -> bytes | None:
+        """Return the account that a text means even if a party has that name."""
+        if name.startswith("node ") and (key := self.find_node(name[5:])):
+            return account_of_key(key)
+        if _HEX_32.fullmatch(name) and self.has_account(account := bytes.fromhex(name)):
+            return account
+        return None
+
+    def has_account(self, account: bytes) -> bool:
+        """Return whether an account exists. It is only needed for one whose digits are a party's name."""
+        return account in self.imitated
+
+    def find_key(self, text: str) -> bytes | None:
+        """Return the public key of 64 hexadecimal digits, or of a local key file's name."""
+        if _HEX_32.fullmatch(text):
+            return bytes.fromhex(text)
+        return None if (known := _spelled(text, self.keys)) is None else self.keys[known]
 
     def find_node(self, name: str) -> bytes | None:
         """Return the present key of the node of this name."""
@@ -143,6 +167,13 @@ def _only(text: str, kinds: str, found: set[bytes]) -> bytes:
         why = ", ".join(sorted(each.hex() for each in found))
         raise InvalidInput(f"{text} names several {kinds}", why=why, hint="Give all digits", code="ambiguous")
     return found.pop()
+
+
+def _spelled(text: str, known: Mapping[str, bytes]) -> str | None:
+    """Return the known name that a text spells, bare or in quotes."""
+    spellings = dict.fromkeys((text, unquoted(text.strip())))
+    exact = next((name for name in spellings if name in known), None)
+    return exact or next((name for each in spellings if (name := as_known(each, known)) in known), None)
 
 
 def operation_kind(name: str) -> type[Operation]:
@@ -227,7 +258,7 @@ def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") ->
                 raise InvalidInput(what, hint="Type it anew", code="bad_field")
             return plain
         case SigningPolicy():
-            return plain if isinstance(plain, Policy) else _policy(field, plain)
+            return plain if isinstance(plain, Policy) else _policy(field, plain, names)
         case _:
             raise NotImplementedError(field)
 
@@ -329,16 +360,19 @@ def _encodes(text: str, least: int, most: int) -> bool:
         return False
 
 
-def _policy(field: Field, plain: Plain) -> Policy:
-    found = _POLICY.fullmatch(plain.strip().lower()) if isinstance(plain, str) else None
+def _policy(field: Field, plain: Plain, names: Names) -> Policy:
+    found = _POLICY.fullmatch(plain.strip()) if isinstance(plain, str) else None
     if found is None:
         raise wrong(field, plain)
     keys = []
-    for part in found[2].split(","):
-        key, _, weight = part.strip().partition(":")
-        if not re.fullmatch(r"[0-9a-f]{64}", key) or not re.fullmatch(r"[0-9]{0,10}", weight):
-            raise wrong(field, plain)
-        keys.append((bytes.fromhex(key), int(weight or 1)))
+    for part in [found[2]] if names.find_key(found[2]) else split(found[2], ","):
+        name, _, weight = (part, "", "") if names.find_key(part) or ":" not in part else part.rpartition(":")
+        if (key := names.find_key(name)) is None or not re.fullmatch(r"[0-9]{0,10}", weight):
+            error = wrong(field, plain)
+            if key is None and names.keys:
+                error.why = f"{name[:80]!r} is neither a public key nor the name of a key file here"
+            raise error
+        keys.append((key, int(weight or 1)))
     try:
         return Policy.decode((int(found[1]), tuple(sorted(keys)), int(found[3] or 1)))
     except PeerFault as fault:

@@ -66,7 +66,17 @@ async def _run(directory: Path) -> None:
             log=lambda level, event, fields: None,
             max_sessions_per_address=config.max_sessions_per_address,
         )
-        service = Service(genesis, keypair.public_key, finals, index, follower, nursery, sessions.send, sessions.end)
+        service = Service(
+            genesis,
+            keypair.public_key,
+            finals,
+            index,
+            follower,
+            nursery,
+            sessions.send,
+            sessions.end,
+            serves_parties=config.serves_parties,
+        )
         port = await sessions.listen(config.listen_host, config.index_port)
         await nursery.start(sessions.run)
         _tell(port=port)

@@ -97,6 +97,8 @@ class Service:
         nursery: trio.Nursery,
         send: Callable[[int, bytes], bool],
         hang_up: Callable[[int, str, str], None],
+        *,
+        serves_parties: bool = False,
     ) -> None:
         self._own_key = own_key
         self._finals = finals
@@ -107,7 +109,9 @@ class Service:
         self._nursery = nursery
         self._send = send
         self._hang_up = hang_up
-        self._admission = Admission(genesis, own_key, self._is_validator, lambda: follower.version)
+        self._admission = Admission(
+            genesis, own_key, self._is_validator, lambda: follower.version, serves_parties=serves_parties
+        )
         self._clients: dict[int, Identity] = {}
         self._open: Counter[int] = Counter()
         self._news: dict[bytes, trio.Event] = {}

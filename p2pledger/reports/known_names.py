@@ -87,6 +87,9 @@ class KnownNames(Names):
         party = None if self.books is None else self.books.row(Party, account)
         return None if party is None else party.name
 
+    def has_account(self, account: bytes) -> bool:
+        return self.books is not None and self.books.account(account) is not None
+
 
 def names_of(books: Books, engine: str = "simplex") -> KnownNames:
     return KnownNames(_Accounts(books), _Decimals(books), nodes=_Nodes(books, engine), books=books)

@@ -1,0 +1,44 @@
+"""Names in double quotes, as in CSV: ``"Smith, Jones & Co"``, with a quote inside written twice.
+
+Quotes keep a name whole inside a list or a record, and mark it as a party's where it looks like something else.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+__all__ = ["quote_names", "quoted", "split", "unquoted"]
+
+_QUOTED: Final = r'"(?:[^"]|"")*"'
+_BEFORE: Final = r"(?:^|(?<=[,;=]))\s*"
+_AFTER: Final = r"\s*(?=[,;]|$)"
+_WEIGHT: Final = r"(?::[0-9]*)?"
+_TOKEN: Final = re.compile(rf"{_BEFORE}{_QUOTED}{_WEIGHT}{_AFTER}|(?P<separator>[,;])")
+_NEEDS_QUOTES: Final = re.compile(r'[,;=]|^\s*["\[{]')
+
+
+def quoted(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'
+
+
+def unquoted(text: str) -> str:
+    """Return the name inside the quotes, or the text itself if it is not quoted."""
+    return text[1:-1].replace('""', '"') if re.fullmatch(_QUOTED, text) else text
+
+
+def split(text: str, separator: str) -> list[str]:
+    """Split at a comma or a semicolon outside quotes. The parts are stripped, and keep their quotes."""
+    cuts = [token.start() for token in _TOKEN.finditer(text) if token["separator"] == separator]
+    return [text[start + 1 : end].strip() for start, end in zip([-1, *cuts], [*cuts, len(text)], strict=True)]
+
+
+def quote_names(text: str, names: Iterable[str]) -> str:
+    """Quote those of these names that need it, wherever one fills a whole field of the text."""
+    found = {name.strip() for name in names if _NEEDS_QUOTES.search(name) and name.strip() in text}
+    if not found:
+        return text
+    choices = "|".join(map(re.escape, sorted(found, key=len, reverse=True)))
+    pattern = rf"{_BEFORE}(?:(?P<name>{choices})|{_QUOTED}){_AFTER}"
+    return re.sub(pattern, lambda field: quoted(field["name"]) if field["name"] else field[0], text)

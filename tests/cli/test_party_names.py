@@ -1,0 +1,157 @@
+"""Every command finds a party that a user registered, and its key, whatever the name.
+
+The walk finds the options that take a party by their names and help texts, so a new command is tested unasked.
+"""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import typer
+
+from p2pledger import sync
+from p2pledger.cli.app import app
+from p2pledger.cluster.keyfiles import KeyFile, development_keypair, key_path
+from tests.cli.commands import Command, Done
+from tests.cli.conftest import running_cluster
+
+pytestmark = pytest.mark.slow
+
+NAME = '../中信 "Alder", Ltd; a=b@c:1'
+NOBODY = "Nobody Here"
+CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
+PARTY_PARAMETERS = {"who", "member", "reader", "party", "by", "sign", "source", "target", "seller", "buyer", "payer"}
+PARTY_PARAMETERS |= {"venue", "other", "guardians", "guardian", "publishers", "keepers"}
+NOT_PARTIES = {
+    *("amount", "kind", "name", "node", "scenario", "validator"),
+    *("cluster fault delay: other", "audit acknowledge: by", "tune: by"),
+}
+"""Parameters that only sound like a party: nodes, new names and free text."""
+NEED_APPROVALS = {"network validators submit", "network rules submit"}
+"""They read ``--payer`` only with an approved file, and then as ``tx transfer`` reads its source."""
+UNKNOWN = re.compile(r"there is no (member|account|party|instrument, party|such key)|is not here|no member of|spelling")
+
+
+def commands(group: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
+    context = typer.Context(group)
+    for name in group.list_commands(context):
+        command = group.get_command(context, name)
+        if command.hidden:  # A former spelling.
+            continue
+        if hasattr(command, "list_commands"):
+            yield from commands(command, (*path, name))
+        else:
+            yield (*path, name), command
+
+
+def takes_party(path: tuple[str, ...], parameter: Any) -> bool:
+    if "str" not in str(parameter.type_descriptor.annotation) or parameter.name.startswith("field_"):
+        return False
+    if {parameter.name, f"{' '.join(path)}: {parameter.name}"} & NOT_PARTIES:
+        return False
+    return parameter.name in PARTY_PARAMETERS or bool(re.search(r"\b(party|member|who)\b", parameter.help or "", re.I))
+
+
+def register(ledger: sync.Ledger, directory: Path, name: str, key_name: str) -> str:
+    KeyFile(key_name, development_keypair(1, "member", key_name)).save(key_path(directory / "keys", key_name))
+    account = ledger.do("open", opener="CCDC", policy=f"1 of {key_name}").check().made
+    ledger.do("register_party", sponsor="CCDC", party=account, name=name, country="DE", roles="investor").check()
+    ledger.transfer("broker-1", account, CASH, 1_000).check()
+    return account
+
+
+@pytest.fixture(scope="module")
+def market(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """A cluster with the party NAME, whose key file has another name."""
+    directory = tmp_path_factory.mktemp("parties") / "cluster"
+    with running_cluster(directory, "--index"), sync.connect(directory) as ledger:
+        register(ledger, directory, NAME, "treasury")
+        yield directory
+
+
+def test_every_option_that_takes_a_party_resolves_its_name(
+    market: Path, p2pledger: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+
+    def run(*words: object) -> str:
+        done = p2pledger(*words, P2PLEDGER_DIRECTORY=str(market))
+        return done.data + done.talk
+
+    Path("terms.json").write_text(run("contract", "example", "PAM").rpartition("}")[0] + "}")
+    run("message", "example", "--out", "sell.xml")
+    run("tx", "transfer", NAME, "broker-1", CASH, 1, "--draft", "one.draft")
+    run("tx", "transfer", "broker-1", NAME, CASH, 1, "--draft", "two.draft")
+    samples = {"asset": BOND, "security": BOND, "money": CASH, "identifier": "ab" * 32, "stake": "ab" * 32}
+    samples |= {"file": "terms.json", "second": "terms.json", "paths": "sell.xml", "first": "2026-01-01", "out": "out"}
+    samples |= {"key": "CCDC", "choice": "yes", "names": "holdings", "what": "transfer", "document": "sell.xml"}
+    samples |= {"new_key": str(market / "keys" / "treasury.json"), "market": "X", "calendar": "X"}
+    more = {"report export": ["--out", "export"], "message retry": ["--all"], "report sql": ["SELECT 1"]}
+    more |= {"account recovery set": ["--guardian", "CSDC"], "account recovery order": ["--by", "ICBC"]}
+    more |= {f"network proposal {verb}": ["--set", "least_fee=0", "--simulate"] for verb in ("make", "decree")}
+    special = {"draft sign": {"file": "one.draft"}, "draft post": {"file": "two.draft"}}
+    special |= {f"contract {verb}": dict.fromkeys(("file", "first"), "ab" * 32) for verb in ("flows", "lint", "diff")}
+    special |= {"audit trail": {"what": BOND}}
+
+    def words_of(path: tuple[str, ...], command: Any, tested: Any, name: str) -> list[str]:
+        words, given = [*path], samples | special.get(" ".join(path), {})
+        for each in command.params:
+            if each.opts[0] == "--until" and path[-1] == "follow":
+                words += ["--until", "now"]
+            elif each is tested or each.required:
+                value = "broker-1" if takes_party(path, each) else given.get(each.name, "1")
+                words += [each.opts[0]] * each.opts[0].startswith("-") + [name if each is tested else value]
+        return words + more.get(" ".join(path), [])
+
+    faults, count = [], 0
+    for path, command in commands(typer.main.get_command(app)):
+        if path[0] in ("bench", "sim") or any(each.name.startswith("field_") for each in command.params):
+            continue  # The commands generated from schemas share one parser, which the next test covers.
+        if " ".join(path) in NEED_APPROVALS:
+            continue
+        for parameter in (each for each in command.params if takes_party(path, each)):
+            count += 1
+            # Only the refusal of an unknown name shows that the command has got as far as resolving it.
+            for name in (NOBODY, NAME):
+                said = run(*words_of(path, command, parameter, name))
+                if bool(UNKNOWN.search(said)) != (name == NOBODY):
+                    faults.append(f"{' '.join(path)}: {parameter.name} = {name}: {said[-200:]!r}")
+    assert not faults, "\n".join(faults)
+    assert count > 100
+
+
+def test_a_party_signs_reads_and_sends_messages(market: Path, p2pledger: Command, tmp_path: Path) -> None:
+    def run(*words: object) -> Done:
+        return p2pledger(*words, P2PLEDGER_DIRECTORY=str(market))
+
+    assert run("tx", "trade", "broker-1", NAME, BOND, 60, CASH, 1).code == 0
+    assert run("holdings", "node CCDC").code == 0
+    assert "no party has the name" in run("holdings", "treasury").talk
+    message = tmp_path / "sell.xml"
+    message.write_text(run("message", "example").data.replace("broker-1", "A-1").replace("SELL-1", "SELL-2"), "utf-8")
+    (market / "messages").mkdir(exist_ok=True)
+    (market / "messages" / "settings.toml").write_text(f"[accounts]\nA-1 = '{NAME}'", "utf-8")
+    assert "cannot sign" in run("message", "in", message, "--as", "broker-3").data
+    assert "SELL-2: entered" in run("message", "in", message, "--as", NAME).data
+    assert "SELL-2" in run("message", "queue", "--all", "--as", NAME).data
+
+    assert run("network", "readers", "close").code == 0
+    try:
+        assert BOND in run("holdings", NAME, "--as", NAME).data
+        assert "may not" in run("holdings", "broker-1", "--as", NAME).talk
+    finally:
+        assert run("network", "readers", "open").code == 0
+
+
+def test_a_name_cannot_capture_what_is_sent_to_an_account_or_a_node(market: Path) -> None:
+    with sync.connect(market) as ledger:
+        victim = register(ledger, market, "Victim", "Victim")
+        for number, name in enumerate((victim, "node CCDC", "ab" * 32)):
+            account = bytes.fromhex(register(ledger, market, name, f"key {number}"))
+            names = ledger.names(fresh=True)
+            assert (names.find_account(name) == account) == (number == 2)
+            assert names.find_account(f'"{name}"') == names.find_account(names.name_of(account)) == account
+        ledger.transfer(f'"{victim}"', victim, CASH, 7).check()
+        assert ledger.holdings("Victim")[CASH] == 1_007
