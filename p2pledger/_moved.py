@@ -354,6 +354,7 @@ _BY_PACKAGE: Final = {
         "group": "storage.group_commit",
     },
     "p2pledger.web": {
+        "names": "reports.known_names",
         "beside": "web.launcher",
         "desk": "web.node_session",
         "errands": "web.services",

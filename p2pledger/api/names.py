@@ -12,23 +12,13 @@ from typing import Final
 
 from p2pledger.api.client import Client, RequestFailed
 from p2pledger.primitives.codec import Fields, decode
+from p2pledger.primitives.names import node_names
 
 _VALIDATORS: Final = 7
 _GOVERNANCE: Final = 53
 _READERS: Final = b"\x01"
 """Two tables of the state, and the first byte of a reader's key. Unlike a view, nodes of all versions have rows."""
 _PAGE: Final = 64
-
-
-def node_names(
-    engine: str, seats: Iterable[tuple[bytes, str]], readers: Iterable[tuple[bytes, str]]
-) -> dict[bytes, str]:
-    """Return names by node key, from seats in the order of their epochs. The last key of a name is its present one."""
-    names: dict[bytes, str] = {}
-    for key, name in (*seats, *readers) if engine in ("pos", "dpos") else (*readers, *seats):
-        names.pop(key, None)
-        names[key] = name
-    return names
 
 
 async def named_nodes(client: Client) -> dict[bytes, str]:

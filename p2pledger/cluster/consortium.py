@@ -89,6 +89,8 @@ class Consortium:
     node_keys: Mapping[str, Keypair] = field(repr=False)
     member_keys: Mapping[str, Keypair] = field(repr=False)
     seed: int | None = None
+    parties: Callable[[], Mapping[str, bytes]] = field(default=dict, repr=False, compare=False)
+    """The accounts of further parties by name, where there is no ``resolver``."""
     resolver: Callable[[str], Names] | None = field(default=None, repr=False, compare=False)
     """Asks the ledger for the names that resolve a text. A founder's name needs none."""
     policy_keys: Callable[[bytes], Sequence[bytes]] = field(default=lambda account: (), repr=False, compare=False)
@@ -201,11 +203,11 @@ class Consortium:
         founders = {name: account for account, name in self._names.items()}
         if (known := as_known(member, founders)) in founders:
             return founders[known]
-        names = self.resolver(member) if self.resolver else Names()
+        names = self.resolver(member) if self.resolver else Names(self.parties())
         known = as_known(member, self.member_keys)
         has_key = known in self.member_keys
         # A member keeps its first name after a renaming. Without a ledger to ask, every key is taken for a member's.
-        if has_key and (self.resolver is None or names.party_name(account_named(known))):
+        if has_key and (not names.accounts or names.party_name(account_named(known))):
             return account_named(known)
         if account := names.find_account(member):
             return account

@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from difflib import get_close_matches
 from enum import IntEnum
 from typing import Final
@@ -23,6 +23,7 @@ __all__ = [
     "asset_id",
     "asset_text",
     "isin_is_valid",
+    "node_names",
     "object_id",
     "register_code",
     "stake_id",
@@ -103,6 +104,17 @@ def stake_id(account: bytes, salt: bytes) -> bytes:
 def object_id(code: int, creator: bytes, salt: bytes) -> bytes:
     """The identifier of what an operation of this code makes for an account, told apart by the 16 bytes it carries."""
     return tagged_hash(OBJECT_TAG, bytes([code]) + creator + salt)
+
+
+def node_names(
+    engine: str, seats: Iterable[tuple[bytes, str]], readers: Iterable[tuple[bytes, str]]
+) -> dict[bytes, str]:
+    """Return names by node key, from seats in the order of their epochs. The last key of a name is its present one."""
+    names: dict[bytes, str] = {}
+    for key, name in (*seats, *readers) if engine in ("pos", "dpos") else (*readers, *seats):
+        names.pop(key, None)
+        names[key] = name
+    return names
 
 
 def as_known(name: str, known: Collection[str]) -> str:

@@ -6,12 +6,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
-from p2pledger.api.names import node_names
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.ledger.market.conditions.membership import ReaderRow
 from p2pledger.ledger.tables import Asset, Party, ValidatorsRow
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import account_named, node_names
 from p2pledger.primitives.notation.values import Names
 
 __all__ = ["KnownNames", "names_of"]

@@ -4,6 +4,7 @@ genesis.bin     the agreement, canonical; its hash names the network
 node.key        the node key as JSON: {"public_key": hex, "seed": hex}; mode 0600, anything wider is refused
 config.json     name, where to listen, where the peers are
 never_voted     present until the first start: this key has never voted anywhere
+serve-parties   admits registered parties as clients; only in a development cluster
 network.toml    what lies between the nodes, if config.json names it
 rules.json      the next rules version and who has approved it, if there is one
 contacts.json   where the validators listen; only in the node of an institution
